@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
-// AutoscalerConfig connects the autoscaler to the control plane. Its IsPeer is derived from Config.Power.
+// AutoscalerConfig connects the autoscaler to the control plane. Its IsPeer and RunsCeph are derived from Config.Power.
 type AutoscalerConfig = autoscaler.Config
 
 // UpgradeState is what the autoscaler needs to know about `controld upgrade`.
@@ -20,5 +20,6 @@ func (c *Config) hasAutoscaler() bool { return c.hasPowerControl() && c.Autoscal
 func newAutoscaler(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
 	config := c.Autoscaler
 	config.IsPeer = func(node *corev1.Node) bool { return power.IsPeer(node, c.Power.Peers()) }
+	config.RunsCeph = func(node string) bool { return c.Power.Ceph != nil && c.Power.Ceph.RunsDaemons(node) }
 	return autoscaler.New(d, q, config, machine.Client{Dynamic: c.Dynamic, ClusterID: c.Power.ClusterID}, c.Registerer)
 }

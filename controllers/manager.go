@@ -94,6 +94,8 @@ type Config struct {
 	// Disks asks the nodes for volumes on their own disks; made of RestConfig when nil.
 	// Without either no such volumes are made.
 	Disks diskprovisioner.Nodes
+	// Ceph creates volumes on Ceph. It may be nil.
+	Ceph diskprovisioner.Ceph
 	// VolumeRestorer fills new volumes from backup sets. It may be nil.
 	VolumeRestorer restoreclaim.Restorer
 	// LoadBalancer is what the cluster's configuration says of the addresses of Services.

@@ -24,6 +24,8 @@ type PowerConfig struct {
 	Voters func(context.Context) map[string]bool
 	// LockPeer, if it is set, takes the disruption lock before a peer is switched off, or says why that must wait.
 	LockPeer func(ctx context.Context, peer, step string) error
+	// Ceph, if it is set, is asked before a host is switched off. The autoscaler leaves the hosts of its daemons on.
+	Ceph power.Ceph
 }
 
 func (c *Config) hasPowerControl() bool { return c.Dynamic != nil && c.Power.Peers != nil }
@@ -34,7 +36,7 @@ func (c *Config) powerHosts(d runtime.Deps) *power.Hosts {
 	return &power.Hosts{
 		NodeTarget: c.Power.NodeTarget,
 		Machines:   machine.Client{Dynamic: c.Dynamic, ClusterID: c.Power.ClusterID},
-		Kube:       d.Client, Peers: c.Power.Peers, Voters: c.Power.Voters, LockPeer: c.Power.LockPeer,
+		Kube:       d.Client, Peers: c.Power.Peers, Voters: c.Power.Voters, LockPeer: c.Power.LockPeer, Ceph: c.Power.Ceph,
 		Nodes: func() []*corev1.Node {
 			nodes, _ := lister.List(labels.Everything()) // Listing a cache cannot fail.
 			return nodes

@@ -6,6 +6,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/addresspool"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
+	"github.com/tripod-cluster/tripod/controlplane/internal/ceph"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/diagnosis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/export"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/remote"
@@ -53,20 +54,23 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.heartbeats = heartbeats.NewRecorder()
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
 	applications := &apps.Manager{Peer: local, Secrets: secrets, Server: p.api}
-	hostPower := nodepower.New(local)
+	storage := ceph.New(local, secrets)
+	storage.OutdatedHosts = outdatedHosts
+	hostPower := nodepower.New(local, storage)
 	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
 	fencer := newFencing(local, hostPower, sitePower, outdatedHosts)
-	predictor := whatif.New(local, simulate, fencer)
-	supply = artifacts.Open(local, applications, artifacts.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Fencing: fencer})
+	predictor := whatif.New(local, simulate, fencer, storage)
+	supply = artifacts.Open(local, applications, artifacts.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Fencing: fencer, Ceph: storage})
 	p.version = p.newMinorUpgrade(o.Options, applications, supply)
 	supply.Upgrades.Removals = p.version
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
-	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer)
+	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
 	p.status = status.New(local, all, p.leader.Status)
 	p.security.Connect(hardeningDependencies(local, o.Options, p.certs, outdatedHosts))
 	backups := access.New(local)
+	backups.Ceph = storage
 	restores := restore.New(local, backups)
-	p.leader.VolumeRestorer = restores
+	p.leader.VolumeRestorer, p.leader.Ceph = restores, storage.Provisioner
 	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
 	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
 
@@ -88,11 +92,12 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		backups.Feature(),
 		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath}, backups),
 		restores.Feature(),
+		storage.Feature(),
 		p.version.Feature(),
 		supply.TimeSyncFeature(),
 		p.status.Feature(),
 		configFeature(local, o.Options),
-		p.addresses.Feature(local, o.nextStart, p.answersAt),
+		p.addresses.Feature(local, o.nextStart, p.answersAt, storage.CheckAddressChange),
 		readdress.ListenersFeature(local, o.configured, o.usingFallback),
 		sitePower.Feature(),
 		hostPower.Feature(p.api),

@@ -160,7 +160,7 @@ func newFencing(p *feature.Peer, hostPower *nodepower.Manager, sitePower *powero
 	})
 }
 
-func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *poweroff.Manager, predictor *whatif.Predictor, fencer *fencing.Manager) *leader.Runner {
+func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *poweroff.Manager, predictor *whatif.Predictor, fencer *fencing.Manager, storage power.Ceph) *leader.Runner {
 	members := nodepower.Membership{Raft: p.local.Raft}
 	collector := heartbeats.NewCollector(p.local, p.heartbeats)
 	return &leader.Runner{
@@ -168,7 +168,7 @@ func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *pow
 		CAChanged: p.certs.CAChanged, CheckLeader: p.local.Readiness.CheckLeader, Paused: sitePower.Paused, Fatal: p.fatal, Log: p.local.Log,
 		NodeLiveness: &controllers.NodeLiveness{LastHeartbeat: collector.LastHeartbeat, Refresh: collector.Refresh, MayBeRunning: reachability.MayBeRunning},
 		Power: func() controllers.PowerConfig {
-			return controllers.PowerConfig{ClusterID: p.local.Raft.ClusterID(), NodeTarget: p.local.NodeTarget, Peers: members.Peers, Voters: members.Voters, LockPeer: hostPower.LockPeer}
+			return controllers.PowerConfig{ClusterID: p.local.Raft.ClusterID(), NodeTarget: p.local.NodeTarget, Peers: members.Peers, Voters: members.Voters, LockPeer: hostPower.LockPeer, Ceph: storage}
 		},
 		Autoscaler:           func() (controllers.AutoscalerConfig, error) { return autoscaler.Config(p.local, predictor, fencer) },
 		MayChangeDefaultPool: func(ctx context.Context) bool { return p.addresses.MajorityAcceptsPool(ctx, p.local.Raft) },

@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/ceph"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
@@ -110,7 +111,7 @@ func ResetStorage(ctx context.Context, cfg config.Config, deleteVolumes bool, ou
 		return err
 	}
 	s := openStorage(cfg, name, slog.Default())
-	if err := errors.Join(s.capture.Recover(ctx), driver.TakeDown()); err != nil {
+	if err := errors.Join(s.capture.Recover(ctx), driver.TakeDown(), ceph.TakeDown(ctx)); err != nil {
 		return err
 	}
 	var errs []error

@@ -7,6 +7,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health/healthmetrics"
 	"github.com/tripod-cluster/tripod/noded/internal/artifacts"
+	"github.com/tripod-cluster/tripod/noded/internal/ceph/daemons"
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics"
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/nodeprobe"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
@@ -39,6 +40,8 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.policy.feature(n.Kube.CoreV1().RESTClient()),
 		connectionExplainer{agent: d.agent, networks: d.networks, policy: d.policy, security: d.security}.feature(),
 		d.storage.feature(),
+		d.ceph.Feature(),
+		daemons.Feature(n),
 		d.backupFeature(),
 		d.diagnosticsFeature(checker),
 		d.serviceProxyFeature(),

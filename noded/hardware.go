@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/hardware"
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 	"github.com/tripod-cluster/tripod/nodeagent/podresources"
+	"github.com/tripod-cluster/tripod/noded/internal/ceph/daemons"
 )
 
 // These paths are under kubeletRoot.
@@ -43,6 +44,7 @@ type deviceManager struct {
 // enabled, it ignores sysfs errors.
 func newPlacement(c config.Config) (*placement.Host, error) {
 	policy, _ := c.Placement() // checked when the file was read
+	policy.ReservedBytes += daemons.ReservedMemory()
 	topology, err := placement.Read(os.DirFS("/sys"))
 	if err != nil && policy.Used() {
 		return nil, err

@@ -41,6 +41,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/noded/internal/artifacts"
+	"github.com/tripod-cluster/tripod/noded/internal/ceph"
 	"github.com/tripod-cluster/tripod/noded/internal/failuredetector"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
@@ -88,6 +89,7 @@ type daemon struct {
 	devices          *deviceManager
 	agent            *nodeagent.Agent
 	storage          storage
+	ceph             *ceph.Client
 	dataplane        *dataplane.Dataplane
 	loadBalancers    *loadBalancers
 }
@@ -245,7 +247,7 @@ func (d *daemon) initComponents(cfg config.Config) error {
 	kinds, inUse := d.additionalVolumePlugins(cfg)
 	d.agent, err = nodeagent.New(withPodSettings(hardening.WithProfile(cfg, d.security), nodeagent.Config{
 		NodeName: d.node.Name, Client: d.node.Kube, NodeIPs: d.addresses.IPs, Services: d.serviceInformers.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
-		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
+		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: withCephMemory(reserved), NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: podResolvers(cfg, d.networks.Active), DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		HeartbeatClient: d.api.dedicated.heartbeat, LeaseRenewed: d.revision.onLeaseRenewed,
 		PoliciesPossible: d.policy.enforcer.PoliciesPossible,
@@ -256,7 +258,7 @@ func (d *daemon) initComponents(cfg config.Config) error {
 		return err
 	}
 	d.storage = openStorage(cfg, d.node.Name, d.node.Log)
-	d.csi.agent = d.agent
+	d.csi.agent, d.ceph = d.agent, d.newCephClient()
 	d.csi.plugins.AddBuiltin(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
 	d.validator = configValidator{node: d.node, networks: d.networks, imageDirs: d.agent.ImageDirs}
 	if d.dataplane, err = newDataplane(PlaneOptions(cfg, d.networks.Active.Pods, d.node.Log), reg); err != nil {

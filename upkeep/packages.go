@@ -153,6 +153,9 @@ func (a Agent) planAndDownload(task Task) (*packageChange, error) {
 		return &packageChange{}, nil
 	}
 	c, err := a.dryRunAptGet(installArgs(want)...)
+	if err == nil {
+		err = c.checkKeepsCephRelease()
+	}
 	if err != nil {
 		return nil, err
 	}

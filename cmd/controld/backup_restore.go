@@ -26,8 +26,8 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 		Use:   "restore SET",
 		Short: "Restore a PVC, a namespace or the whole site from a backup set",
 		Long: "Restore data from a backup set into new volumes. Existing data is never\n" +
-			"overwritten, and a pod starts only when its volumes are complete. A volume is\n" +
-			"filled when its pod is scheduled, or at once with --node.\n\n" +
+			"overwritten, and a pod starts only when its volumes are complete. A local\n" +
+			"volume is filled when its pod is scheduled, or at once with --node.\n\n" +
 			"With --namespace and --pvc, one volume is restored into a new PVC. With\n" +
 			"--namespace alone, the namespace's objects are restored too, and the exit code\n" +
 			"is 2 if there were warnings. With --site, this host becomes the first peer of a\n" +

@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
@@ -57,6 +60,31 @@ func TestBackupRestore_WaitEndsOnlyForTheBoundRestoredPVC(t *testing.T) {
 		state, err := r.describeRemaining(t.Context(), restores)
 		if got := fmt.Sprintf("%q %v", state, err); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestBackupRestore_NewPVCHasTheAccessModesOfItsClass(t *testing.T) {
+	class := func(name, driver string) *storagev1.StorageClass {
+		return &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Provisioner: driver, Parameters: map[string]string{disks.ParameterPool: name}}
+	}
+	for _, c := range []struct {
+		class string
+		block bool
+		want  string
+	}{
+		{"", false, "ReadWriteMany"}, {"replicated", true, "ReadWriteOnce"}, {"local", false, "ReadWriteOnce"},
+		{"shared", true, "has no raw block volumes"}, {"nfs", false, "does not belong to"},
+	} {
+		client := fake.NewClientset(class("shared", cephapi.Driver), class("replicated", cephapi.Driver), class("local", disks.Driver), class("nfs", "nfs"))
+		source := sitebackup.Volume{StorageClass: "shared", AccessModes: []string{"ReadWriteMany"}, Block: c.block}
+		claim, err := (&volumeRestore{client: client, storageClass: c.class}).newClaim(t.Context(), source, sitebackup.Claim{Namespace: "shop", Name: "data"})
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(claim.Spec.AccessModes)
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("class %q: got %s, want %s", c.class, got, c.want)
 		}
 	}
 }

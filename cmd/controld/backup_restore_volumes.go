@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/workdir"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -73,7 +74,7 @@ func (r *volumeRestore) run(c *cobra.Command, f *flags, set string) (err error) 
 	case r.wait:
 		return cmp.Or(r.await(c), err)
 	case r.node == "":
-		c.PrintErrln("Each volume is filled when its pod is scheduled. `controld backup status` shows the progress.")
+		c.PrintErrln("A local volume is filled when its pod is scheduled. `controld backup status` shows the progress.")
 	default:
 		c.PrintErrln("`controld backup status` shows the progress.")
 	}
@@ -150,8 +151,12 @@ func (r *volumeRestore) newClaim(ctx context.Context, source sitebackup.Volume, 
 	if err != nil && !apierrors.IsNotFound(err) {
 		return nil, err
 	}
-	if err != nil || class.Provisioner != disks.Driver {
-		return nil, fmt.Errorf("the StorageClass %s is missing or does not belong to %s: choose another with --storage-class", className, disks.Driver)
+	if err != nil || class.Provisioner != disks.Driver && class.Provisioner != cephapi.Driver {
+		return nil, fmt.Errorf("the StorageClass %s is missing or does not belong to %s or %s: choose another with --storage-class", className, disks.Driver, cephapi.Driver)
+	}
+	isShared := class.Provisioner == cephapi.Driver && class.Parameters[disks.ParameterPool] == cephapi.Shared
+	if isShared && source.Block {
+		return nil, fmt.Errorf("the StorageClass %s has no raw block volumes: choose another with --storage-class", className)
 	}
 	claim := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: to.Namespace, Name: to.Name},
@@ -160,6 +165,12 @@ func (r *volumeRestore) newClaim(ctx context.Context, source sitebackup.Volume, 
 	claim.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(source.CapacityBytes, resource.BinarySI)}
 	if slices.Contains(source.AccessModes, string(corev1.ReadWriteOncePod)) {
 		claim.Spec.AccessModes[0] = corev1.ReadWriteOncePod
+	}
+	if isShared && len(source.AccessModes) > 0 { // The other classes support only one node.
+		claim.Spec.AccessModes = nil
+		for _, mode := range source.AccessModes {
+			claim.Spec.AccessModes = append(claim.Spec.AccessModes, corev1.PersistentVolumeAccessMode(mode))
+		}
 	}
 	if source.Block {
 		claim.Spec.VolumeMode = new(corev1.PersistentVolumeBlock)
@@ -272,7 +283,7 @@ func (r *volumeRestore) describeRemaining(ctx context.Context, unfinished []site
 			return "", fmt.Errorf("%w: node %s cannot create the volume: see `kubectl -n %s describe pvc %s`, and choose another --node", errRestoreStopped, r.node, current.Namespace, current.Name)
 		case current.Error != "":
 			detail = fmt.Sprintf("; PVC %s: %s", current.Name, health.Printable(current.Error))
-		case !hasNode && detail == "":
+		case !hasNode && detail == "" && claims.Items[i].Annotations[volume.AnnStorageProvisioner] != cephapi.Driver:
 			detail = fmt.Sprintf("; PVC %s waits until a pod is scheduled, or for a run with --node", current.Name)
 		}
 		remaining++

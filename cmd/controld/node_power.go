@@ -44,7 +44,8 @@ until its node reports. The command does not uncordon the node.`),
 		powerSwitchCommand("off", "Shut a host down", `Shut a host down, and wait until it is off. The autoscaler leaves it off.
 
 The command refuses a node that still has workloads, a peer that the quorum
-needs, and a BMC whose system UUID is not that of the node.`),
+needs, a host that Ceph needs, and a BMC whose system UUID is not that of the
+node. With --force, Ceph is not asked about a node that is not Ready.`),
 		powerSwitchCommand("cycle", "Switch a host off and on again", `Shut a host down, wait until it is off, and switch it on. The checks are those
 of the off command. For a host that hangs, add --hard and --force.`),
 		powerStatusCommand(),

@@ -82,6 +82,8 @@ type provisionAttempt struct {
 	pvCreated bool
 	// filling is the created volume while it is filled from a backup set.
 	filling *csi.Volume
+	// fillingNode is the node that fills it.
+	fillingNode string
 }
 
 // New builds the controller. It calls the nodes' disk drivers through nodes, and reads and writes snapshot objects
@@ -113,7 +115,7 @@ func NewWithRestorer(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynami
 		return runtime.Controller{}, err
 	}
 	if c.volumesByNode, err = runtime.NewIndex(volumes.Informer(), "disks-node", func(v *corev1.PersistentVolume) []string {
-		if !isLocalVolume(v) {
+		if !isOwnVolume(v) {
 			return nil
 		}
 		return []string{nodeNameForPV(v)}
@@ -207,7 +209,7 @@ func (c *controller) enqueueClaim(claim *corev1.PersistentVolumeClaim) {
 }
 
 func (c *controller) enqueueVolume(v *corev1.PersistentVolume) {
-	if isLocalVolume(v) && decideVolumeAction(v) != volumeKeep {
+	if isOwnVolume(v) && decideVolumeAction(v) != volumeKeep {
 		c.queue.Add(v.Name)
 	}
 }
@@ -215,7 +217,7 @@ func (c *controller) enqueueVolume(v *corev1.PersistentVolume) {
 // onClassChange polls all nodes again, because capacity is published per StorageClass, and queues the PVCs that wait
 // for the class.
 func (c *controller) onClassChange(class *storagev1.StorageClass) {
-	if class.Provisioner != disks.Driver {
+	if !isOwnDriver(class.Provisioner) {
 		return
 	}
 	claims, _ := c.claims.List(everything) // listing a cache cannot fail
@@ -223,6 +225,10 @@ func (c *controller) onClassChange(class *storagev1.StorageClass) {
 		if volume.GetPersistentVolumeClaimClass(claim) == class.Name {
 			c.enqueueClaim(claim)
 		}
+	}
+	if isCephClass(class) {
+		c.queue.Add(nodeKeyPrefix + cephLocation)
+		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -263,6 +269,9 @@ func isLocalVolume(v *corev1.PersistentVolume) bool {
 }
 
 func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, error) {
+	if key == nodeKeyPrefix+cephLocation {
+		return c.reconcileCeph(ctx)
+	}
 	if node, ok := strings.CutPrefix(key, nodeKeyPrefix); ok {
 		return c.reconcileNode(ctx, node)
 	}

@@ -46,7 +46,7 @@ func isSnapshot(ref *corev1.TypedObjectReference) bool {
 }
 
 // resolveDataSource looks up the volume or snapshot to copy for a PVC. It returns nil if the new volume starts empty.
-func (c *controller) resolveDataSource(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*dataSource, error) {
+func (c *controller) resolveDataSource(ctx context.Context, claim *corev1.PersistentVolumeClaim, driver string) (*dataSource, error) {
 	ref := claimDataSourceRef(claim)
 	switch {
 	case ref == nil, usesPopulator(claim):
@@ -54,7 +54,7 @@ func (c *controller) resolveDataSource(ctx context.Context, claim *corev1.Persis
 	case ptr.Deref(ref.Namespace, claim.Namespace) != claim.Namespace:
 		return nil, sourceErrorf("%s %s is in another namespace: cross-namespace data sources are not supported", ref.Kind, ref.Name)
 	case isSnapshot(ref):
-		return c.snapshotSource(ctx, claim, ref.Name)
+		return c.snapshotSource(ctx, claim, ref.Name, driver)
 	}
 	source, err := c.claims.PersistentVolumeClaims(claim.Namespace).Get(ref.Name)
 	switch {
@@ -75,8 +75,8 @@ func (c *controller) resolveDataSource(ctx context.Context, claim *corev1.Persis
 		return nil, err
 	}
 	o := &dataSource{node: nodeNameForPV(v), size: v.Spec.Capacity.Storage().Value(), requestedBytes: source.Spec.Resources.Requests.Storage().Value()}
-	if !isLocalVolume(v) || o.node == "" {
-		return nil, sourceErrorf("the volume of source PVC %s does not belong to driver %s: copy the files with a pod that mounts both PVCs", ref.Name, disks.Driver)
+	if v.Spec.CSI == nil || v.Spec.CSI.Driver != driver || o.node == "" {
+		return nil, sourceErrorf("the volume of source PVC %s does not belong to driver %s: copy the files with a pod that mounts both PVCs", ref.Name, driver)
 	}
 	o.volumeHandle = v.Spec.CSI.VolumeHandle
 	return o, o.checkCompatible(claim, v.Spec.VolumeMode)

@@ -8,6 +8,8 @@
 // A volume is created on the node that the scheduler selected. If that node is full or unreachable, the controller
 // removes the selected-node annotation and the scheduler selects again.
 //
+// The volumes of ceph.tripod.dev follow the same rules, with Ceph in the place of a node (ceph.go).
+//
 // Invariants:
 //   - Each provisioning attempt uses its own volume name, which is also the name of the PV.
 //   - If it is unknown whether a node created a volume, a placeholder PV without a PVC is created for it before the

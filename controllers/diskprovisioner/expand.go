@@ -62,7 +62,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 	if apierrors.IsNotFound(err) {
 		return 0, nil
 	}
-	if err != nil || !isLocalVolume(v) {
+	if err != nil || !isOwnVolume(v) {
 		return 0, err
 	}
 	to := expansionTarget(claim, v)
@@ -70,7 +70,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		return 0, nil
 	}
 	name := nodeNameForPV(v)
-	if node, err := c.nodes.Get(name); err != nil || !kubenode.IsReady(node) {
+	if node, err := c.nodeAt(name); err != nil || !kubenode.IsReady(node) {
 		c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", fmt.Sprintf("the volume is on node %s, which is not ready: it will be expanded when the node is ready again", name))
 		return recheckInterval, nil
 	}
@@ -83,7 +83,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		return 0, err
 	}
 	if marked != claim {
-		c.events.Record(claim, corev1.EventTypeNormal, "Resizing", fmt.Sprintf("node %s is expanding volume %s to %s", name, v.Name, disks.Bytes(to.Value())))
+		c.events.Record(claim, corev1.EventTypeNormal, "Resizing", fmt.Sprintf("%s is expanding volume %s to %s", describeLocation(name), v.Name, disks.Bytes(to.Value())))
 	}
 	claim = marked
 	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)

@@ -44,11 +44,11 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	case actionWait:
 		return []runtime.Wait{{For: "free space: " + s.reason, By: "you"}}, nil
 	case actionCreate:
-		by, why := "node "+s.node, ""
+		by, why := describeLocation(s.node), ""
 		if warning := c.events.Warning(claim.UID); warning != "" {
 			why = ": " + warning
 		}
-		return []runtime.Wait{{For: fmt.Sprintf("node %s to provision %s in its pool %s%s", s.node, disks.Bytes(claim.Spec.Resources.Requests.Storage().Value()), poolNameForClass(a.class), why), By: by}}, nil
+		return []runtime.Wait{{For: fmt.Sprintf("%s to provision %s in its pool %s%s", by, disks.Bytes(claim.Spec.Resources.Requests.Storage().Value()), poolNameForClass(a.class), why), By: by}}, nil
 	}
 	if why := c.explainNoSpace(a); why != "" {
 		return []runtime.Wait{{For: "free space: " + why, By: "you"}}, nil
@@ -89,24 +89,24 @@ func (c *controller) explainMissingVolume(node, handle string) string {
 // explainBoundClaim reports why the volume of a bound PVC is unavailable or cannot be expanded.
 func (c *controller) explainBoundClaim(claim *corev1.PersistentVolumeClaim) []runtime.Wait {
 	v, err := c.volumes.Get(claim.Spec.VolumeName)
-	if err != nil || !isLocalVolume(v) {
+	if err != nil || !isOwnVolume(v) {
 		return nil
 	}
 	name := nodeNameForPV(v)
-	node, err := c.nodes.Get(name)
+	node, err := c.nodeAt(name)
 	switch {
 	case apierrors.IsNotFound(err):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is gone and has its data: rejoin the host under this name, or delete the PVC and its pod to start with an empty volume", name), By: "you"}}
 	case err == nil && !kubenode.IsReady(node):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is not ready and has its data", name), By: "node " + name}}
-	case err == nil:
+	case err == nil && name != cephLocation:
 		if why := c.explainMissingVolume(name, v.Spec.CSI.VolumeHandle); why != "" {
 			return []runtime.Wait{{For: "its data: " + why, By: "you"}}
 		}
 	}
 	if expansionTarget(claim, v) != nil {
 		if warning := c.events.Warning(claim.UID); warning != "" {
-			return []runtime.Wait{{For: "its volume to be expanded: " + warning, By: "node " + name}}
+			return []runtime.Wait{{For: "its volume to be expanded: " + warning, By: describeLocation(name)}}
 		}
 	}
 	return nil

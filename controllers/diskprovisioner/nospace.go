@@ -17,7 +17,7 @@ import (
 // It returns "" if space is not the obstacle. The scheduler selects no node in that case, so no node
 // would report it.
 func (c *controller) explainNoSpace(a claimState) string {
-	if !shouldProvision(a.claim, a.class) || a.pv != nil || a.claim.Annotations[volume.AnnSelectedNode] != "" {
+	if !shouldProvision(a.claim, a.class) || isCephClass(a.class) || a.pv != nil || a.claim.Annotations[volume.AnnSelectedNode] != "" {
 		return ""
 	}
 	pods := slices.DeleteFunc(slices.Clone(c.pods.Naming(a.claim.Namespace, a.claim.Name)), func(p *corev1.Pod) bool { return !unschedulable(p) })
@@ -55,7 +55,7 @@ func (c *controller) storageDemandOf(pod *corev1.Pod, in string) (d podStorageDe
 		if v, err := c.volumes.Get(claim.Spec.VolumeName); err == nil && isLocalVolume(v) && nodeNameForPV(v) != "" {
 			d.node, d.pinnedByClaim = nodeNameForPV(v), name
 		}
-		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && shouldProvision(claim, class) && poolNameForClass(class) == in {
+		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && shouldProvision(claim, class) && !isCephClass(class) && poolNameForClass(class) == in {
 			d.claims = append(d.claims, name)
 			d.bytes += disks.RoundUp(claim.Spec.Resources.Requests.Storage().Value())
 		}

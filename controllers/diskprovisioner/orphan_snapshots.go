@@ -52,7 +52,7 @@ func (s *orphanSnapshots) forget(node string) {
 // had none for a while, so that an operator can see, restore or delete it. It deletes nothing.
 func (c *controller) findOrphanSnapshots(ctx context.Context, node *corev1.Node) error {
 	c.mu.Lock()
-	has := slices.ContainsFunc(c.poolsByNode[node.Name], func(p disks.Pool) bool { return p.SnapshotCount > 0 })
+	has := node.Name == cephLocation || slices.ContainsFunc(c.poolsByNode[node.Name], func(p disks.Pool) bool { return p.SnapshotCount > 0 })
 	c.mu.Unlock()
 	was, ok := c.orphanSnapshots.get(node.Name)
 	if !has || c.dynamic == nil || ok && c.clock.Since(was.lastScan) < orphanScanInterval {
@@ -118,7 +118,7 @@ func (c *controller) knownSnapshots(ctx context.Context, node string) (known map
 		if err != nil {
 			return nil, 0, err
 		}
-		if on := s.Annotations[snapshotNodeAnnotation]; s.Spec.Driver != disks.Driver || on != "" && on != node {
+		if on := s.Annotations[snapshotNodeAnnotation]; s.Spec.Driver != driverAt(node) || on != "" && on != node {
 			continue
 		}
 		known[s.Status.SnapshotHandle], known[s.Spec.Source.SnapshotHandle] = true, true
@@ -147,7 +147,7 @@ func (c *controller) orphanSnapshotContent(s *csi.Snapshot, node string) *unstru
 			"annotations": map[string]any{snapshotNodeAnnotation: node, disks.Driver + "/source-volume": s.GetSourceVolumeId()},
 		},
 		"spec": map[string]any{
-			"driver": disks.Driver, "deletionPolicy": "Retain",
+			"driver": driverAt(node), "deletionPolicy": "Retain",
 			"source":            map[string]any{"snapshotHandle": s.GetSnapshotId()},
 			"volumeSnapshotRef": map[string]any{"namespace": namespace, "name": name},
 		},

@@ -23,6 +23,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 )
 
 // An orphan is a volume on a node's disk that no PV refers to. It appears when a response was lost, the leader changed,
@@ -141,7 +142,7 @@ func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due [
 		switch {
 		case err == nil:
 			taken[created.Name] = true
-			c.events.Record(created, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, node.Name))
+			c.events.Record(created, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, describeLocation(node.Name)))
 		case !apierrors.IsAlreadyExists(err):
 			errs = append(errs, fmt.Errorf("create a PV for volume %s on node %s: %w", v.Handle, node.Name, err))
 		}
@@ -149,7 +150,7 @@ func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due [
 	return errors.Join(errs...)
 }
 
-const orphanFoundMessage = "the volume was found on node %s and may hold data that this cluster has no record of. It is kept until you set its reclaim policy to Delete; " +
+const orphanFoundMessage = "the volume was found on %s and may hold data that this cluster has no record of. It is kept until you set its reclaim policy to Delete; " +
 	"to use it again, remove uid from its claimRef and name it in a PVC's spec.volumeName"
 
 // deleteVolumeIfNeverUsed asks a node to delete a volume. It returns false if the node reports that the volume may have been
@@ -180,7 +181,7 @@ const (
 // classifyOrphan classifies a volume on a node, given all PVs and PVCs of the cluster.
 func classifyOrphan(v disks.VolumeInfo, node, cluster string, volumes []corev1.PersistentVolume, claims []corev1.PersistentVolumeClaim) orphanKind {
 	for i := range volumes {
-		if pv := &volumes[i]; isLocalVolume(pv) && pv.Spec.CSI.VolumeHandle == v.Handle && (nodeNameForPV(pv) == node || nodeNameForPV(pv) == "") {
+		if pv := &volumes[i]; isOwnVolume(pv) && pv.Spec.CSI.VolumeHandle == v.Handle && (nodeNameForPV(pv) == node || nodeNameForPV(pv) == "") {
 			return orphanHasOrAwaitsPV
 		}
 	}
@@ -206,7 +207,7 @@ func classifyOrphan(v disks.VolumeInfo, node, cluster string, volumes []corev1.P
 // another node may be this very volume, if its host was renamed.
 func hasOtherVolume(claim *corev1.PersistentVolumeClaim, handle string, volumes []corev1.PersistentVolume) bool {
 	return slices.ContainsFunc(volumes, func(pv corev1.PersistentVolume) bool {
-		return pv.Name == claim.Spec.VolumeName && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim.UID && (!isLocalVolume(&pv) || pv.Spec.CSI.VolumeHandle != handle)
+		return pv.Name == claim.Spec.VolumeName && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim.UID && (!isOwnVolume(&pv) || pv.Spec.CSI.VolumeHandle != handle)
 	})
 }
 
@@ -251,7 +252,10 @@ func (c *controller) orphanPV(v disks.VolumeInfo, node string, taken map[string]
 			Spec: corev1.PersistentVolumeClaimSpec{AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, VolumeMode: &mode,
 				Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(v.Size, resource.BinarySI)}}},
 		},
-		class: &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: c.storageClassForPool(poolName)}, ReclaimPolicy: ptr.To(corev1.PersistentVolumeReclaimRetain)},
+		class: &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: c.storageClassForPool(driverAt(node), poolName)}, ReclaimPolicy: ptr.To(corev1.PersistentVolumeReclaimRetain)},
+	}
+	if node == cephLocation && poolName == cephapi.Shared {
+		a.claim.Spec.AccessModes = append(a.claim.Spec.AccessModes, corev1.ReadWriteMany)
 	}
 	object := persistentVolume(a, node, &csi.Volume{VolumeId: v.Handle, CapacityBytes: v.Size})
 	object.Name, object.Labels, object.Spec.CSI.FSType = name, map[string]string{orphanFoundOnNodeLabel: node}, v.FSType
@@ -260,9 +264,11 @@ func (c *controller) orphanPV(v disks.VolumeInfo, node string, taken map[string]
 
 // storageClassForPool returns the StorageClass for a pool's volumes. It prefers the class that this controller creates for the
 // pool.
-func (c *controller) storageClassForPool(poolName string) string {
+func (c *controller) storageClassForPool(driver, poolName string) string {
 	own := "local-" + poolName
-	if poolName == disks.DefaultPool {
+	if driver == cephapi.Driver {
+		own = poolName
+	} else if poolName == disks.DefaultPool {
 		own = "local"
 	}
 	classes, err := c.classes.List(everything)
@@ -271,7 +277,7 @@ func (c *controller) storageClassForPool(poolName string) string {
 	}
 	var names []string
 	for _, class := range classes {
-		if class.Provisioner == disks.Driver && poolNameForClass(class) == poolName {
+		if class.Provisioner == driver && poolNameForClass(class) == poolName {
 			names = append(names, class.Name)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
@@ -96,7 +97,7 @@ type provisionStep struct {
 
 // shouldProvision reports whether this controller has to provision a volume for the PVC.
 func shouldProvision(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
-	return claim.DeletionTimestamp == nil && claim.Spec.VolumeName == "" && class != nil && class.Provisioner == disks.Driver
+	return claim.DeletionTimestamp == nil && claim.Spec.VolumeName == "" && class != nil && isOwnDriver(class.Provisioner)
 }
 
 func waitsForConsumer(class *storagev1.StorageClass) bool {
@@ -110,15 +111,18 @@ func decideProvisionStep(a claimState) provisionStep {
 	}
 	if a.pv != nil {
 		if ref := a.pv.Spec.ClaimRef; ref != nil && ref.UID == placeholderClaimUID {
-			return provisionStep{action: actionNewAttempt, reason: "the leftover volume on node " + nodeNameForPV(a.pv) + " is being deleted"}
+			return provisionStep{action: actionNewAttempt, reason: "the leftover volume on " + describeLocation(nodeNameForPV(a.pv)) + " is being deleted"}
 		}
 		return provisionStep{} // the PV is being bound
 	}
 	if usesPopulator(a.claim) && a.restore == nil {
 		return provisionStep{}
 	}
-	if why := unsupportedReason(a.claim); why != "" {
+	if why := unsupportedReason(a.claim, a.class); why != "" {
 		return provisionStep{action: actionReject, reason: why}
+	}
+	if isCephClass(a.class) {
+		return decideCephStep(a)
 	}
 	selected := a.claim.Annotations[volume.AnnSelectedNode]
 	if a.source != nil && selected != a.source.node {
@@ -154,17 +158,15 @@ func decideProvisionStep(a claimState) provisionStep {
 }
 
 // unsupportedReason returns why no node could provision the PVC, or "".
-func unsupportedReason(claim *corev1.PersistentVolumeClaim) string {
-	for _, m := range claim.Spec.AccessModes {
-		if m != corev1.ReadWriteOnce && m != corev1.ReadWriteOncePod {
-			return fmt.Sprintf("%s is not possible: the volume is on the disk of one host, and other hosts cannot reach it. Request ReadWriteOnce, or use a StorageClass with shared storage, such as NFS", m)
-		}
+func unsupportedReason(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) string {
+	if why := unsupportedAccessMode(claim, class); why != "" {
+		return why
 	}
 	if claim.Spec.Selector != nil {
 		return "a claim with a selector can only bind to an existing volume, because a new volume has no labels. Remove the selector"
 	}
 	if vac := ptr.Deref(claim.Spec.VolumeAttributesClassName, ""); vac != "" {
-		return fmt.Sprintf("volumes of %s have no attributes that the VolumeAttributesClass %s could set", disks.Driver, vac)
+		return fmt.Sprintf("volumes of %s have no attributes that the VolumeAttributesClass %s could set", class.Provisioner, vac)
 	}
 	return ""
 }
@@ -211,8 +213,11 @@ func poolNameForClass(class *storagev1.StorageClass) string {
 	return cmp.Or(class.Parameters[disks.ParameterPool], disks.DefaultPool)
 }
 
-// nodeNameForPV returns the node that a volume is on, or "".
+// nodeNameForPV returns the node that a volume is on, cephLocation, or "".
 func nodeNameForPV(v *corev1.PersistentVolume) string {
+	if v.Spec.CSI != nil && v.Spec.CSI.Driver == cephapi.Driver {
+		return cephLocation
+	}
 	if v.Spec.NodeAffinity == nil || v.Spec.NodeAffinity.Required == nil {
 		return ""
 	}

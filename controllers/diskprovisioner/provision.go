@@ -87,7 +87,7 @@ func (c *controller) readClaimState(ctx context.Context, claim *corev1.Persisten
 	} else if err != nil {
 		return a, err
 	}
-	if a.source, err = c.resolveDataSource(ctx, claim); err != nil {
+	if a.source, err = c.resolveDataSource(ctx, claim, a.class.Provisioner); err != nil {
 		return a, err
 	}
 	if a.pv == nil {
@@ -115,7 +115,7 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 		return c.createPV(ctx, key, a, node, created)
 	}
 	if fresh {
-		c.recordEvent(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("node %s is provisioning %s in its pool %s", node, disks.Bytes(a.claim.Spec.Resources.Requests.Storage().Value()), poolNameForClass(a.class)))
+		c.recordEvent(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("%s is provisioning %s in its pool %s", describeLocation(node), disks.Bytes(a.claim.Spec.Resources.Requests.Storage().Value()), poolNameForClass(a.class)))
 	}
 	cluster, err := c.clusterID(ctx)
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 	case isDriverRefusal(err):
 		c.forgetAttempt(key)
 		return c.handleCreateVolumeRefusal(ctx, a, node, err)
-	case c.clock.Since(since) < unresponsiveNodeTimeout || a.source != nil || a.restore != nil:
+	case c.clock.Since(since) < unresponsiveNodeTimeout || a.source != nil || a.restore != nil || node == cephLocation:
 		if status.Code(err) != codes.Aborted { // Aborted means that the creation is in progress
 			c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err)+"; retrying")
 		}
@@ -162,7 +162,7 @@ func (c *controller) createPV(ctx context.Context, key string, a claimState, nod
 		return time.Second, nil
 	}
 	c.markAttemptPVCreated(key)
-	c.recordEvent(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on node %s, in its pool %s", v.Name, node, poolNameForClass(a.class)))
+	c.recordEvent(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on %s, in its pool %s", v.Name, describeLocation(node), poolNameForClass(a.class)))
 	c.queue.Add(nodeKeyPrefix + node) // the scheduler stops counting the claim once it is bound
 	return 0, nil
 }
@@ -171,7 +171,7 @@ func (c *controller) createPV(ctx context.Context, key string, a claimState, nod
 // have created one there, so the next attempt uses a new name to keep the two apart.
 func (c *controller) handleCreateVolumeRefusal(ctx context.Context, a claimState, node string, err error) (time.Duration, error) {
 	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err))
-	if isInvalidRequest(err) || a.source != nil {
+	if isInvalidRequest(err) || a.source != nil || node == cephLocation {
 		return recheckInterval, nil
 	}
 	c.startBackoff(a.claim, node)
@@ -284,7 +284,7 @@ func persistentVolume(a claimState, node string, created *csi.Volume) *corev1.Pe
 	v := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
 			Name:        volumeName(a.claim),
-			Annotations: map[string]string{volume.AnnDynamicallyProvisioned: disks.Driver},
+			Annotations: map[string]string{volume.AnnDynamicallyProvisioned: driverAt(node)},
 		},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:    corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)},
@@ -297,10 +297,10 @@ func persistentVolume(a claimState, node string, created *csi.Volume) *corev1.Pe
 			MountOptions:                  a.class.MountOptions,
 			VolumeMode:                    a.claim.Spec.VolumeMode,
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{
-				Driver: disks.Driver, VolumeHandle: created.GetVolumeId(), VolumeAttributes: created.GetVolumeContext(),
+				Driver: driverAt(node), VolumeHandle: created.GetVolumeId(), VolumeAttributes: created.GetVolumeContext(),
 			}},
 			NodeAffinity: &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
-				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: disks.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}},
+				MatchExpressions: []corev1.NodeSelectorRequirement{affinityFor(node)},
 			}}}},
 		},
 	}

@@ -7,6 +7,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/ceph/cephnode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
@@ -26,20 +28,41 @@ func (c *controller) findRestore(claim *corev1.PersistentVolumeClaim) (*siteback
 }
 
 // fill reports whether the new volume has all its data. It remembers the volume, so that polling does not call the node.
-func (c *controller) fill(key string, a claimState, node string, created *csi.Volume) bool {
+func (c *controller) fill(key string, a claimState, location string, created *csi.Volume) bool {
 	c.mu.Lock()
 	attempt := c.attemptsByClaim[key]
-	isNew := attempt.filling == nil
-	attempt.filling = created
+	node := location
+	if location == cephLocation {
+		node = c.nodeToFillCeph(a.selectedNode, attempt.fillingNode, created.GetVolumeId())
+	}
+	isNew := attempt.fillingNode != node
+	attempt.filling, attempt.fillingNode = created, node
 	c.attemptsByClaim[key] = attempt
 	c.mu.Unlock()
+	if node == "" {
+		c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", cephnode.NoClient)
+		return false
+	}
 	if isNew {
 		c.recordEvent(a.claim, corev1.EventTypeNormal, "Restoring", fmt.Sprintf("node %s is filling the volume from backup set %s", node, a.restore.Set))
 	}
 	if a.restore.Error != "" {
 		c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", describeRestore(a.restore))
 	}
-	return c.restorer.Fill(a.claim, node, created.GetVolumeId())
+	return c.restorer.Fill(a.claim, driverAt(location), node, created.GetVolumeId())
+}
+
+// nodeToFillCeph returns the node that fills a volume on Ceph, or "". It prefers the PVC's selected node, which may be nil, and
+// then the current one, because another node starts from the beginning.
+func (c *controller) nodeToFillCeph(selected *corev1.Node, current, handle string) string {
+	currentNode, _ := c.nodes.Get(current) // It is nil if there is none.
+	for _, node := range []*corev1.Node{selected, currentNode} {
+		if node != nil && cephnode.HasClient(node) && kubenode.IsReady(node) {
+			return node.Name
+		}
+	}
+	nodes, _ := c.nodes.List(everything) // Listing a cache cannot fail.
+	return cephnode.PickClient(nodes, handle)
 }
 
 // volumeBeingFilled returns the volume of the PVC's current attempt, or nil if the node has not created it yet.

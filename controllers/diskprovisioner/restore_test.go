@@ -9,11 +9,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
-type fakeRestorer struct{ complete bool }
+type fakeRestorer struct {
+	complete bool
+	// driver and node are those of the last call of Fill.
+	driver, node string
+}
 
 func (*fakeRestorer) Find(claim *corev1.PersistentVolumeClaim) (sitebackup.Restore, error) {
 	if restoreclaim.Token(claim) != "token" {
@@ -22,7 +27,10 @@ func (*fakeRestorer) Find(claim *corev1.PersistentVolumeClaim) (sitebackup.Resto
 	return sitebackup.Restore{Set: "one"}, nil
 }
 
-func (r *fakeRestorer) Fill(*corev1.PersistentVolumeClaim, string, string) bool { return r.complete }
+func (r *fakeRestorer) Fill(_ *corev1.PersistentVolumeClaim, driver, node, _ string) bool {
+	r.driver, r.node = driver, node
+	return r.complete
+}
 
 // newRestoreFixture has the PVC of-x on the node a, which accepts one call.
 func newRestoreFixture(t *testing.T, token string) (*fixture, *corev1.PersistentVolumeClaim) {
@@ -83,4 +91,32 @@ func TestRestore_KeepsUnreadyNodeAndSourceCapacity(t *testing.T) {
 	if got := newCreateVolumeRequest(state, "a", "").CapacityRange.RequiredBytes; got != 12*mib {
 		t.Errorf("got a request for %d bytes, want the source's 12 MiB", got)
 	}
+}
+
+func TestRestore_ReadyClientFillsVolumeOnCeph(t *testing.T) {
+	f, claim := newRestoreFixture(t, "token")
+	claim.Spec.StorageClassName = new(cephapi.Shared)
+	f.addToCaches(cephClass(cephapi.Shared))
+	addClient := func(name string, ready corev1.ConditionStatus) {
+		node := readyNode(ready)
+		node.Name, node.Labels = name, map[string]string{cephapi.ClientLabel: "true"}
+		f.addToCaches(node)
+	}
+	wantNode := func(when, want string) {
+		t.Helper()
+		if f.reconcileAndExpectPVs(0); f.restorer.node != want || want != "" && f.restorer.driver != cephapi.Driver {
+			t.Errorf("%s: got a job for %q on the node %q, want one for Ceph on %q", when, f.restorer.driver, f.restorer.node, want)
+		}
+	}
+	wantNode("without a client", "")
+	addClient("b", corev1.ConditionTrue)
+	wantNode("with one client", "b")
+	addClient("c", corev1.ConditionTrue)
+	wantNode("after another has joined", "b")
+	addClient("b", corev1.ConditionUnknown)
+	wantNode("after the first has failed", "c")
+	addClient("a", corev1.ConditionTrue)
+	wantNode("when the selected node has the client", "a")
+	f.restorer.complete = true
+	f.reconcileAndExpectPVs(1)
 }

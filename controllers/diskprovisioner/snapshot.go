@@ -83,6 +83,9 @@ func parseSnapshotContent(u *unstructured.Unstructured) (*snapshotContent, error
 	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, c); err != nil {
 		return nil, fmt.Errorf("read VolumeSnapshotContent %s: %w", u.GetName(), err)
 	}
+	if c.Spec.Driver == driverAt(cephLocation) {
+		metav1.SetMetaDataAnnotation(&c.ObjectMeta, snapshotNodeAnnotation, cephLocation)
+	}
 	return c, nil
 }
 
@@ -90,7 +93,7 @@ func parseSnapshotContent(u *unstructured.Unstructured) (*snapshotContent, error
 // VolumeSnapshotContents.
 func (c *controller) watchSnapshots(ctx context.Context) error {
 	for {
-		if _, err := c.dynamic.Resource(snapshotContentsGVR).List(ctx, metav1.ListOptions{Limit: 1}); err == nil && c.ensureSnapshotClass(ctx) == nil {
+		if _, err := c.dynamic.Resource(snapshotContentsGVR).List(ctx, metav1.ListOptions{Limit: 1}); err == nil && c.ensureSnapshotClass(ctx, disks.Driver, "local") == nil {
 			break
 		}
 		select {
@@ -112,21 +115,21 @@ func (c *controller) watchSnapshots(ctx context.Context) error {
 	return nil
 }
 
-// ensureSnapshotClass creates a VolumeSnapshotClass for this driver if there is none.
-func (c *controller) ensureSnapshotClass(ctx context.Context) error {
+// ensureSnapshotClass creates a VolumeSnapshotClass for a driver if there is none.
+func (c *controller) ensureSnapshotClass(ctx context.Context, driver, name string) error {
 	all, err := c.dynamic.Resource(snapshotClassesGVR).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return fmt.Errorf("list VolumeSnapshotClasses: %w", err)
 	}
 	for _, class := range all.Items {
-		if driver, _, _ := unstructured.NestedString(class.Object, "driver"); driver == disks.Driver {
+		if own, _, _ := unstructured.NestedString(class.Object, "driver"); own == driver {
 			return nil
 		}
 	}
 	class := &unstructured.Unstructured{Object: map[string]any{
 		"apiVersion": snapshotGroup + "/v1", "kind": "VolumeSnapshotClass",
-		"metadata": map[string]any{"name": "local", "annotations": map[string]any{defaultSnapshotClassKey: "true"}},
-		"driver":   disks.Driver, "deletionPolicy": "Delete",
+		"metadata": map[string]any{"name": name, "annotations": map[string]any{defaultSnapshotClassKey: "true"}},
+		"driver":   driver, "deletionPolicy": "Delete",
 	}}
 	if _, err := c.dynamic.Resource(snapshotClassesGVR).Create(ctx, class, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("create the VolumeSnapshotClass: %w", err)
@@ -184,7 +187,7 @@ func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.D
 		return 0, fmt.Errorf("read VolumeSnapshotContent %s: %w", name, err)
 	}
 	s, err := parseSnapshotContent(u)
-	if err != nil || s.Spec.Driver != disks.Driver {
+	if err != nil || !isOwnDriver(s.Spec.Driver) {
 		return 0, err
 	}
 	switch decideSnapshotAction(s) {
@@ -231,10 +234,10 @@ func (c *controller) pvByHandle(handle string) *corev1.PersistentVolume {
 	_, name, _ := strings.Cut(handle, "/")
 	// After a host was renamed, an object on the old node and one on the new node have the same handle.
 	live := func(v *corev1.PersistentVolume) bool {
-		if !isLocalVolume(v) || v.Spec.CSI.VolumeHandle != handle {
+		if !isOwnVolume(v) || v.Spec.CSI.VolumeHandle != handle {
 			return false
 		}
-		_, err := c.nodes.Get(nodeNameForPV(v))
+		_, err := c.nodeAt(nodeNameForPV(v))
 		return err == nil
 	}
 	if v, err := c.volumes.Get(name); err == nil && live(v) {
@@ -365,7 +368,7 @@ func (c *controller) findSnapshot(ctx context.Context, s *snapshotContent) (time
 		return recheckInterval, c.markSnapshotFailed(ctx, s, errorMessage(err))
 	}
 	if len(response.GetEntries()) == 0 {
-		return recheckInterval, c.markSnapshotFailed(ctx, s, fmt.Sprintf("node %s has no snapshot %s", node, s.Spec.Source.SnapshotHandle))
+		return recheckInterval, c.markSnapshotFailed(ctx, s, fmt.Sprintf("%s has no snapshot %s", describeLocation(node), s.Spec.Source.SnapshotHandle))
 	}
 	return 0, c.markSnapshotCreated(ctx, s, response.GetEntries()[0].GetSnapshot())
 }
@@ -373,7 +376,7 @@ func (c *controller) findSnapshot(ctx context.Context, s *snapshotContent) (time
 // deleteSnapshot asks the node to delete a snapshot. If the node no longer exists, it only clears the status.
 func (c *controller) deleteSnapshot(ctx context.Context, s *snapshotContent) (time.Duration, error) {
 	node := s.Annotations[snapshotNodeAnnotation]
-	_, err := c.nodes.Get(node)
+	_, err := c.nodeAt(node)
 	if err == nil {
 		callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 		defer cancel()
@@ -394,7 +397,7 @@ func (c *controller) deleteSnapshot(ctx context.Context, s *snapshotContent) (ti
 }
 
 // snapshotSource resolves the VolumeSnapshot from which a PVC is restored.
-func (c *controller) snapshotSource(ctx context.Context, claim *corev1.PersistentVolumeClaim, name string) (*dataSource, error) {
+func (c *controller) snapshotSource(ctx context.Context, claim *corev1.PersistentVolumeClaim, name, driver string) (*dataSource, error) {
 	if c.dynamic == nil {
 		return nil, sourceErrorf("the snapshot %s cannot be read", name)
 	}
@@ -424,8 +427,8 @@ func (c *controller) snapshotSource(ctx context.Context, claim *corev1.Persisten
 	switch {
 	case ref.Namespace != claim.Namespace || ref.Name != name || uid != "" && ref.UID != uid:
 		return nil, sourceErrorf("the VolumeSnapshotContent %s is not bound to snapshot %s", bound, name)
-	case s.Spec.Driver != disks.Driver:
-		return nil, sourceErrorf("the snapshot %s belongs to driver %s, but the PVC's StorageClass uses %s", name, s.Spec.Driver, disks.Driver)
+	case s.Spec.Driver != driver:
+		return nil, sourceErrorf("the snapshot %s belongs to driver %s, but the PVC's StorageClass uses %s", name, s.Spec.Driver, driver)
 	case !s.Status.ReadyToUse || s.Status.SnapshotHandle == "":
 		return nil, sourceErrorf("the snapshot %s is not ready: %s", name, cmp.Or(s.Status.Error.Message, "it is being taken"))
 	}

@@ -33,7 +33,7 @@ func (c *controller) reconcileVolume(ctx context.Context, name string) (time.Dur
 	if apierrors.IsNotFound(err) {
 		return 0, nil
 	}
-	if err != nil || !isLocalVolume(v) {
+	if err != nil || !isOwnVolume(v) {
 		return 0, err
 	}
 	switch decideVolumeAction(v) {
@@ -65,7 +65,7 @@ func (c *controller) updateVolume(ctx context.Context, v *corev1.PersistentVolum
 // deleteVolume asks the node to delete a volume, and then deletes the PV.
 func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolume) (time.Duration, error) {
 	name := nodeNameForPV(v)
-	node, err := c.nodes.Get(name)
+	node, err := c.nodeAt(name)
 	switch {
 	case apierrors.IsNotFound(err):
 		return c.deletePVOfMissingNode(ctx, v, name)
@@ -82,7 +82,7 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 	if i := slices.IndexFunc(others, func(o *corev1.PersistentVolume) bool {
 		return sameVolume(o, v) && decideVolumeAction(o) != volumeDelete
 	}); i >= 0 {
-		c.events.Record(v, corev1.EventTypeNormal, "VolumeKept", fmt.Sprintf("the data on node %s is kept because PV %s also refers to it", name, others[i].Name))
+		c.events.Record(v, corev1.EventTypeNormal, "VolumeKept", fmt.Sprintf("the data on %s is kept because PV %s also refers to it", describeLocation(name), others[i].Name))
 		return 0, c.deletePV(ctx, v)
 	}
 	if isPlaceholder(v) {
@@ -140,7 +140,7 @@ func (c *controller) retainPlaceholder(ctx context.Context, v *corev1.Persistent
 	if err := c.updateVolume(ctx, next); err != nil {
 		return err
 	}
-	c.events.Record(v, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, node))
+	c.events.Record(v, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, describeLocation(node)))
 	return nil
 }
 

@@ -148,7 +148,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	o.announce(info, s.Revision(), r, led, say)
 	announceSecurityChange(o.Config.StateDir, s, say)
 	if o.BackupSet != nil && !o.Alone {
-		if err := o.replaceHosts(ctx, s, keys.Active.Path, say); err != nil {
+		if err := o.replaceHosts(ctx, s, keys.Keyring, say); err != nil {
 			return err
 		}
 		info.Origin.Members = nil // No old peer is expected to join.

@@ -16,12 +16,15 @@ import (
 )
 
 // replaceHosts prepares the snapshot of o.BackupSet for new hosts, and prints what happens to the volumes.
-func (o *RestoreOptions) replaceHosts(ctx context.Context, s *store.Store, encryptionConfig string, printf func(string, ...any)) error {
-	volumes, err := restorestate.ReplaceHosts(ctx, s, *o.BackupSet, encryptionConfig)
+func (o *RestoreOptions) replaceHosts(ctx context.Context, s *store.Store, keys restorestate.Keyring, printf func(string, ...any)) error {
+	volumes, err := restorestate.ReplaceHosts(ctx, s, *o.BackupSet, keys)
 	if err != nil {
 		return fmt.Errorf("prepare the snapshot for new hosts: %.1000s; %w: try another set", err, errUnchanged)
 	}
 	printf("The old peers and nodes are removed, with their Machines and the VolumeSnapshots on their disks.\nIf an old host still runs, power it off first.\n")
+	if volumes.CephIsLost {
+		printf("Ceph ran on the old hosts. Its PVCs stay Pending until you run `controld storage enable` and add disks.\n")
+	}
 	printList := func(title string, names []string) {
 		if len(names) > 0 {
 			printf("%s:\n  %s\n", title, strings.Join(names, "\n  "))
@@ -30,7 +33,7 @@ func (o *RestoreOptions) replaceHosts(ctx context.Context, s *store.Store, encry
 	printList("These PVCs are filled from the backup when their pods are scheduled", volumes.Filled)
 	printList("warning: these PVCs were excluded from the backup, and get new volumes without their data", volumes.Empty)
 	printList("warning: the set lacks the data of these PVCs. They stay Pending until you restore them from another set with --pvc", volumes.Pending)
-	printList("warning: these PVCs keep their PersistentVolumes, whose data is not in the backup", volumes.External)
+	printList("warning: these PVCs keep their PersistentVolumes, and are not filled from the backup", volumes.External)
 	return nil
 }
 

@@ -69,6 +69,8 @@ type Coordinator struct {
 	ConfigFile string
 	// Fencing, if it is set, makes a cluster that uses fencing refuse releases without it.
 	Fencing FencingUsage
+	// Ceph, if it is set, is asked before a host stops. While it is connected, releases without Ceph are refused.
+	Ceph Ceph
 	// Removals, if it is set, finds what the cluster uses and the target removes.
 	Removals interface {
 		CheckRemovals(ctx context.Context, target apisupport.Support) (health.Report, error)
@@ -167,10 +169,15 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err != nil {
 			return p, err
 		}
-		guards, err := k.refuseReleaseWithoutFencing(p)
+		guards, err := k.refuseReleaseWithout(p, fencingFormat, k.Fencing)
 		if err != nil {
 			return p, err
 		}
+		connection, err := k.refuseReleaseWithout(p, cephFormat, k.Ceph)
+		if err != nil {
+			return p, err
+		}
+		guards = append(guards, connection...)
 		if err := k.refuseReleaseWithoutBackups(p); err != nil {
 			return p, err
 		}
@@ -184,7 +191,7 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		// The hold is lifted here too, because a leader of an earlier release would never clear Held.
 		if p.Held && p.Runs() {
 			var s Observation
-			if _, err := k.observeCluster(ctx, p, &s, &stageState{}); err == nil && len(p.otherUnhealthyPeers(s)) == 0 {
+			if _, err := k.observeCluster(ctx, p, &s, &stageState{}); err == nil && len(p.stopObstacles(s)) == 0 {
 				lock, err := k.prepareLock(ctx, previous, p, s, values)
 				guards, p.Held = append(guards, lock...), err != nil
 			}
@@ -367,6 +374,8 @@ type stageState struct {
 	preflightDone           bool
 	awaitingStartSince      time.Time // when the stage began to wait for suspended nodes
 	drainSimulated          bool
+	cephAskedAt             time.Time
+	cephRefusal             error
 }
 
 func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more bool, err error) {
@@ -445,7 +454,8 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 	if err != nil {
 		return err
 	}
-	drained, blocked := p.DrainedNode(), p.Stage == Drain && len(p.otherUnhealthyPeers(*s)) > 0
+	s.ceph = k.askCeph(ctx, p, *s, members, t)
+	drained, blocked := p.DrainedNode(), p.Stage == Drain && len(p.stopObstacles(*s)) > 0
 	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == drained && hasUpgradeTaintOrCordon(n) }) {
 		drained = "" // a drain that cannot begin does not cordon either
 	}
@@ -454,7 +464,9 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 	case err != nil:
 	case p.Stage == Preflight && !t.preflightDone:
 		err = k.preflight(ctx, p, members, kube, pods, t)
-		t.preflightDone = err == nil
+		if t.preflightDone = err == nil; t.preflightDone {
+			t.blockingProblems = append(t.blockingProblems, k.checkCeph(ctx, p, *s)...)
+		}
 	case p.Stage == Drain && p.Then == "" && !blocked && drained != "":
 		if !t.drainSimulated { // The pods may have moved since the preflight check.
 			t.warnings, t.drainSimulated = k.simulateDrains(ctx, p, []Host{{Role: Node, Name: drained}}), true
@@ -486,7 +498,7 @@ func (k *Coordinator) observeCluster(ctx context.Context, p Plan, s *Observation
 		return nil, err
 	}
 	peers := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Role != Peer })
-	s.PeerOfNode = map[string]string{}
+	s.PeerOfNode, s.mustAskCeph = map[string]string{}, k.mustAskCeph(p)
 	for _, m := range members {
 		if i := indexOfMemberOnSameHost(peers, m, Peer); i >= 0 && m.Role == Node {
 			s.PeerOfNode[m.Name] = peers[i].Name

@@ -7,7 +7,7 @@
 //
 //	Preflight → Snapshot → for each host: [Drain] → Install → [Reboot] → Settle → Done
 //
-// Drain, Install and Reboot wait while a peer on another host is unhealthy (Plan.Held).
+// Drain, Install and Reboot wait while a peer on another host is unhealthy, or Ceph needs the host (Plan.Held).
 //
 // Hosts get their tasks from the plan (OrderFor), execute them with package upkeep, and store a report.
 package upgrade

@@ -12,14 +12,16 @@ type FencingUsage interface {
 	CheckUnused() (records.Version, error)
 }
 
-// refuseReleaseWithoutFencing returns an error if the plan would install a release that predates fencing while fencing is
-// in use. Such a peer grants no leases, and such a node would not stop its pods. The returned versions must guard the
-// write of the plan.
-func (k *Coordinator) refuseReleaseWithoutFencing(p Plan) ([]records.Version, error) {
-	if k.Fencing == nil {
+// refuseReleaseWithout returns an error if the plan would install a release that predates fencing or Ceph while that is in
+// use. Such a release would neither grant leases and stop fenced pods, nor attach and unmount volumes. usage may be nil.
+// The returned versions must guard the write of the plan.
+func (k *Coordinator) refuseReleaseWithout(p Plan, format packageFormat, usage interface {
+	CheckUnused() (records.Version, error)
+}) ([]records.Version, error) {
+	if usage == nil {
 		return nil, nil
 	}
-	settings, inUse := k.Fencing.CheckUnused()
+	settings, inUse := usage.CheckUnused()
 	if inUse == nil {
 		return []records.Version{settings}, nil
 	}
@@ -28,8 +30,8 @@ func (k *Coordinator) refuseReleaseWithoutFencing(p Plan) ([]records.Version, er
 		return nil, err
 	}
 	for _, version := range p.versionsToInstall() {
-		if !fencingFormat.readableBy(catalog, version, fencingFormat.current) {
-			return nil, fmt.Errorf("version %s does not support fencing, and %w", version, inUse)
+		if !format.readableBy(catalog, version, format.current) {
+			return nil, fmt.Errorf("version %s does not support %s, and %w", version, format.name, inUse)
 		}
 	}
 	return nil, nil

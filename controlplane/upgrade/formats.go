@@ -23,12 +23,14 @@ var (
 	securityFormat = packageFormat{"security", "Tripod-Security-Format", 1, "0.1.0~991"}
 	fencingFormat  = packageFormat{"fencing", "Tripod-Fencing-Format", 1, "0.1.0~991"}
 	backupFormat   = packageFormat{"backup", "Tripod-Backup-Format", 1, "0.1.0~2203"}
+	cephFormat     = packageFormat{"Ceph", "Tripod-Ceph-Format", 1, "0.1.0~2203"}
 
-	packageFormats = []packageFormat{storeFormat, securityFormat, fencingFormat, backupFormat}
+	packageFormats = []packageFormat{storeFormat, securityFormat, fencingFormat, backupFormat, cephFormat}
 
 	requiredFormats = map[operation.Kind]map[Role]packageFormat{
 		operation.Hardening:     {Peer: securityFormat, Node: securityFormat},
 		operation.EnableFencing: {Peer: fencingFormat},
+		operation.StorageChange: {Peer: cephFormat},
 	}
 )
 

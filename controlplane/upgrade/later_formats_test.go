@@ -22,7 +22,7 @@ func newCoordinatorWithPackage(t *testing.T, field string) *Coordinator {
 }
 
 func TestBegin_LaterFormatIsOneWay(t *testing.T) {
-	for _, name := range []string{"Store", "Security", "Fencing"} {
+	for _, name := range []string{"Store", "Security", "Fencing", "Ceph"} {
 		for number, want := range map[string]bool{"1": false, "10": true, "next": true} {
 			p, err := newCoordinatorWithPackage(t, "Tripod-"+name+"-Format: "+number).Begin(t.Context(), Request{})
 			if err != nil || (p.OneWay != "") != want {

@@ -83,7 +83,7 @@ type Plan struct {
 	Stage Stage  `json:"stage"`
 	// Try counts retries, so that a retried task has a new ID.
 	Try int `json:"try,omitempty"`
-	// Held withholds the install or reboot task until all other peers are healthy and the plan has the disruption lock.
+	// Held withholds the install or reboot task until nothing keeps the host running and the plan has the disruption lock.
 	Held bool `json:"held,omitempty"`
 	// Stopped lists the reasons why the plan needs an operator before it can continue.
 	Stopped []string `json:"stopped,omitempty"`
@@ -158,6 +158,11 @@ func (p Plan) otherUnhealthyPeers(s Observation) []string {
 	return nil
 }
 
+// stopObstacles lists the reasons why the current host must keep running.
+func (p Plan) stopObstacles(s Observation) []string {
+	return slices.Concat(p.otherUnhealthyPeers(s), p.cephWaits(s))
+}
+
 func (p Plan) taskID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }
 
 // OrderFor returns the task that a host must perform now, or nil.
@@ -201,6 +206,9 @@ type Observation struct {
 	// in this stage.
 	Peers, Nodes []string
 	Well         time.Duration
+	// mustAskCeph means that a host may stop only if ceph has an answer for it, without a refusal.
+	mustAskCeph bool
+	ceph        cephAnswer
 	// Staying lists the pods that a drain has not removed yet, each with the reason.
 	Staying []string
 	// Snapshot is the location of the snapshot taken in the Snapshot stage.
@@ -242,7 +250,7 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 	case !isMember || p.skipsHost(h): // a host without a report entry has been removed from the cluster
 		p = p.advanceToHost(p.At + 1)
 	case p.Stage == Drain:
-		if waits = slices.Concat(p.otherUnhealthyPeers(s), s.Staying); len(waits) == 0 {
+		if waits = slices.Concat(p.stopObstacles(s), s.Staying); len(waits) == 0 {
 			p.Stage = Install
 		}
 	case p.Stage == Settle:
@@ -250,11 +258,11 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 		if waits = s.Peers; !p.Back {
 			waits = slices.Concat(s.Peers, s.Nodes)
 		}
-		if len(waits) == 0 && (p.Back || s.Well >= minHealthyTime) {
+		if waits = slices.Concat(waits, cephSettleWaits(s)); len(waits) == 0 && (p.Back || s.Well >= minHealthyTime) {
 			p = p.advanceToHost(p.At + 1)
 		}
 	case r.Order != p.taskID():
-		if waits = p.otherUnhealthyPeers(s); len(waits) == 0 {
+		if waits = p.stopObstacles(s); len(waits) == 0 {
 			waits = []string{noReportMessage(h)}
 		} else if p.Then == "pause" {
 			p = p.applyPendingCommand()
@@ -268,7 +276,7 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 	}
 	// Checked at every step, so that a task that a host has not started yet is withdrawn when another peer fails.
 	if s.Failure == nil {
-		p.Held = p.Runs() && p.stageIsDisruptive() && len(p.otherUnhealthyPeers(s)) > 0
+		p.Held = p.Runs() && p.stageIsDisruptive() && len(p.stopObstacles(s)) > 0
 	}
 	if len(waits) > 0 && s.Waited > stageTimeouts[p.Stage] {
 		p.Stopped = append([]string{fmt.Sprintf("the stage %q did not finish within %s", p.Stage, stageTimeouts[p.Stage])}, waits...)

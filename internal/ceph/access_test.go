@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -59,7 +59,7 @@ func testRevoke(t *testing.T, c *cephtest.Cluster, v ceph.Volumes, prefix string
 	old, bystander := attach(t, v, revoked), attach(t, v, other)
 	must(t, old.write("acknowledged"))
 	must(t, old.signal(syscall.SIGSTOP))
-	twice(t, func() error { return v.Revoke(ctx, revoked) })
+	twice(t, func() error { return v.Revoke(ctx, revoked.Volume, revoked.Is) })
 	successor := attach(t, v, attachment(revoked.Volume, "a.b"))
 	wantText(t, successor, "acknowledged")
 	wantShutOut(t, old, successor)
@@ -67,7 +67,7 @@ func testRevoke(t *testing.T, c *cephtest.Cluster, v ceph.Volumes, prefix string
 	wantLastingBlocks(t, c, blocks+1)
 
 	old.close()
-	must(t, c.Admin.Release(ctx, revoked))
+	must(t, c.Admin.Release(ctx, revoked, false))
 	wantLastingBlocks(t, c, blocks)
 	must(t, successor.write("last"))
 	wantText(t, attach(t, v, attachment(revoked.Volume, revoked.Node)), "last")
@@ -78,12 +78,14 @@ func testOneWriter(t *testing.T, c *cephtest.Cluster) {
 	earlier, first, second := attachment("moving", "a"), attachment("moving", "a"), attachment("moving", "b")
 	must(t, pool.Create(ctx, first.Volume, mib, nil))
 	old := attach(t, pool, first)
-	must(t, c.Admin.Release(ctx, earlier)) // This is the late call of a deposed leader.
+	must(t, c.Admin.Release(ctx, earlier, true)) // This is the late call of a deposed leader.
 	must(t, old.write("old"))
 	must(t, old.signal(syscall.SIGSTOP))
 	wantShutOut(t, old, attach(t, pool, second))
 	wantLastingBlocks(t, c, blocks+1)
-	if got, err := c.Admin.Attachments(ctx, first.Volume); err != nil || !slices.Equal(got, []ceph.Attachment{second, first}) {
+	got, err := c.Admin.Attachments(ctx)
+	maps.DeleteFunc(got, func(a ceph.Attachment, _ bool) bool { return a.Volume != first.Volume })
+	if err != nil || !maps.Equal(got, map[ceph.Attachment]bool{first: true, second: false}) {
 		t.Errorf("got the attachments %v and error %v, want %v and the revoked %v", got, err, second, first)
 	}
 }
@@ -94,10 +96,13 @@ func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
 	access, err := c.BlockPool.Grant(ctx, a)
 	must(t, err)
 	register := func() error { return access.Register(ctx, a, "127.0.0.1:0/1") }
-	if interleave(t, "ceph", "set", register, func() { must(t, c.BlockPool.Revoke(ctx, a)) }) == nil {
+	if interleave(t, "ceph", "set", register, func() { must(t, c.BlockPool.Revoke(ctx, a.Volume, a.Is)) }) == nil {
 		t.Error("Register has succeeded after the attachment was revoked")
 	}
-	wantError(t, "delete a volume before the release", c.BlockPool.Delete(ctx, a.Volume), ceph.ErrInUse)
+	// The node may never return, so its revoked attachment does not keep the volume. Its client must stay shut out.
+	blocks := lastingBlocks(t, c)
+	must(t, c.BlockPool.Delete(ctx, a.Volume))
+	wantLastingBlocks(t, c, blocks+1)
 }
 
 func testNodeRights(t *testing.T, c *cephtest.Cluster) {
@@ -120,7 +125,7 @@ func testNodeRights(t *testing.T, c *cephtest.Cluster) {
 	}
 	blocks := lastingBlocks(t, c)
 	_, err = cephtest.Run(t, access.Client, "ceph", "config-key", "set", records+"/127.0.0.1:0/0")
-	must(t, errors.Join(err, c.BlockPool.Revoke(ctx, own)))
+	must(t, errors.Join(err, c.BlockPool.Revoke(ctx, own.Volume, own.Is)))
 	wantLastingBlocks(t, c, blocks) // That address would stand for the whole host.
 }
 
@@ -154,15 +159,17 @@ func testMarkDead(t *testing.T, c *cephtest.Cluster) {
 	if len(fs.MDSMap.Info) != 1 {
 		t.Fatalf("got the active metadata servers %v, want one", fs.MDSMap.Info)
 	}
-	must(t, c.Admin.MarkDead(ctx, "host-without-daemons"))
+	daemons, err := c.Admin.Daemons(ctx)
+	must(t, err)
+	must(t, c.Admin.MarkDead(ctx, daemons, "host-without-daemons"))
 	blocks := lastingBlocks(t, c)
 	must(t, client.signal(syscall.SIGSTOP))
 	began := time.Now()
 	for _, active := range fs.MDSMap.Info {
 		c.Freeze(t, active.Name)
-		twice(t, func() error { return c.Admin.MarkDead(ctx, active.Name) })
+		twice(t, func() error { return c.Admin.MarkDead(ctx, daemons, active.Name) })
 	}
-	must(t, c.FileSystem.Revoke(ctx, old))
+	must(t, c.FileSystem.Revoke(ctx, old.Volume, old.Is))
 	successor := attach(t, c.FileSystem, attachment(old.Volume, "b"))
 	wantText(t, successor, "acknowledged")
 	t.Logf("another node read the volume %v after the host froze", time.Since(began).Round(100*time.Millisecond))

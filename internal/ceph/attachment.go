@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -43,49 +44,75 @@ func parseAttachment(s string) (a Attachment) {
 
 func (a Attachment) user() string { return userPrefix + a.String() }
 
-func (a Attachment) is(other Attachment) bool { return a == other }
+// Is matches only this attachment.
+func (a Attachment) Is(other Attachment) bool { return a == other }
 
-// Attachments returns the attachments of a volume that have not been released, including the revoked ones.
-func (c Client) Attachments(ctx context.Context, volume string) ([]Attachment, error) {
-	if err := checkName("volume", volume); err != nil {
-		return nil, err
-	}
-	all, err := c.granted(ctx, volume)
-	if err != nil {
-		return nil, err
-	}
-	records, err := c.records(ctx, volume, func(Attachment) bool { return true })
-	for _, r := range records {
-		if !slices.Contains(all, r.Attachment) {
-			all = append(all, r.Attachment)
-		}
-	}
-	return all, err
-}
+// IsNot matches every other attachment.
+func (a Attachment) IsNot(other Attachment) bool { return a != other }
 
-// granted returns the attachments of a volume that have a user.
-func (c Client) granted(ctx context.Context, volume string) (granted []Attachment, _ error) {
+// A revoked user keeps these capabilities, which give it no data. Its client can still renew its tickets, and so learns from
+// an OSD that it is on the blocklist. Nothing else ends the pending requests of the kernel's RBD client.
+const (
+	revokedMonitorCaps = "allow r"
+	revokedOSDCaps     = "allow r namespace=tripod-revoked"
+)
+
+// Attachments returns all attachments that have not been released, and for each whether it is revoked.
+func (c Client) Attachments(ctx context.Context) (revoked map[Attachment]bool, _ error) {
 	list, err := query[struct {
-		Users []struct{ Entity string } `json:"auth_dump"`
+		Users []struct {
+			Entity string
+			Caps   struct{ Mon string }
+		} `json:"auth_dump"`
 	}](ctx, c, "ceph", "auth", "ls")
 	if err != nil {
 		return nil, fmt.Errorf("list the Ceph users: %w", err)
 	}
+	revoked = map[Attachment]bool{}
 	for _, user := range list.Users {
 		name, ours := strings.CutPrefix(user.Entity, "client."+userPrefix)
-		if a := parseAttachment(name); ours && a.Volume == volume {
-			granted = append(granted, a)
+		if a := parseAttachment(name); ours && a.check() == nil {
+			revoked[a] = user.Caps.Mon == revokedMonitorCaps
 		}
 	}
-	return granted, nil
+	return revoked, nil
 }
 
+// checkUnused ignores revoked attachments, whose clients stay on the blocklist after the volume is gone.
 func (c Client) checkUnused(ctx context.Context, volume string) error {
-	attachments, err := c.Attachments(ctx, volume)
-	if len(attachments) > 0 {
-		return fmt.Errorf("%w by the node %s", volumeError(volume, ErrInUse), attachments[0].Node)
+	all, err := c.Attachments(ctx)
+	if err != nil {
+		return err
 	}
+	maps.DeleteFunc(all, func(a Attachment, _ bool) bool { return a.Volume != volume })
+	for a, revoked := range all {
+		if !revoked {
+			return fmt.Errorf("%w by the node %s", volumeError(volume, ErrInUse), a.Node)
+		}
+	}
+	_, err = c.block(ctx, volume, slices.Collect(maps.Keys(all))) // A revocation may have been interrupted.
 	return err
+}
+
+// withdrawRights takes the rights from a volume's matching attachments, and returns those attachments. It calls match only
+// after it has listed them.
+func (c Client) withdrawRights(ctx context.Context, volume string, match func(Attachment) bool) (matching []Attachment, _ error) {
+	if err := checkName("volume", volume); err != nil {
+		return nil, err
+	}
+	all, err := c.Attachments(ctx)
+	for a, revoked := range all {
+		if a.Volume != volume || !match(a) {
+			continue
+		}
+		if matching = append(matching, a); revoked {
+			continue
+		}
+		if err := except(syscall.ENOENT, c.ceph(ctx, "auth", "caps", "client."+a.user(), "mon", revokedMonitorCaps, "osd", revokedOSDCaps)); err != nil {
+			return nil, fmt.Errorf("revoke the Ceph user %s: %w", a.user(), err)
+		}
+	}
+	return matching, err
 }
 
 // createUser creates the user of an attachment unless it exists. monitor has its capabilities at the monitors, and caps
@@ -103,9 +130,6 @@ func (c Client) createUser(ctx context.Context, a Attachment, monitor string, ca
 }
 
 func (c Client) deleteUser(ctx context.Context, a Attachment) error {
-	if err := a.check(); err != nil {
-		return err
-	}
 	if err := except(syscall.ENOENT, c.ceph(ctx, "auth", "rm", "client."+a.user())); err != nil {
 		return fmt.Errorf("delete the Ceph user %s: %w", a.user(), err)
 	}

@@ -16,6 +16,9 @@ const recordPrefix = "tripod/clients/"
 // blocklistDuration replaces Ceph's default of an hour, because a host can stay frozen for any length of time.
 const blocklistDuration = 10 * 365 * 24 * time.Hour
 
+// sessionExpiry is longer than a metadata server keeps the session of a silent client.
+const sessionExpiry = 10 * time.Minute
+
 // clientRecord is a client that a node has registered. The node chooses the address, so it can be invalid.
 type clientRecord struct {
 	Attachment
@@ -41,61 +44,84 @@ func (c Client) Register(ctx context.Context, a Attachment, address string) erro
 	if err := a.check(); err != nil {
 		return err
 	}
-	if err := c.ceph(ctx, "config-key", "set", a.recordPrefix()+address); err != nil {
-		return fmt.Errorf("record a client of the volume %s: %w", a.Volume, err)
-	}
-	if err := c.ceph(ctx, "fsid"); err != nil {
-		return fmt.Errorf("confirm the access to the volume %s: %w", a.Volume, err)
+	for range 2 { // The second call authenticates again, and so fails if the attachment was revoked during the first.
+		if err := c.ceph(ctx, "config-key", "set", a.recordPrefix()+address); err != nil {
+			return fmt.Errorf("record a client of the volume %s: %w", a.Volume, err)
+		}
 	}
 	return nil
 }
 
-// records returns the clients of a volume's matching attachments.
-func (c Client) records(ctx context.Context, volume string, match func(Attachment) bool) (records []clientRecord, _ error) {
-	dump, err := query[map[string]string](ctx, c, "ceph", "config-key", "dump", recordPrefix+volume+".")
+// records returns the clients of the volumes whose names begin with start.
+func (c Client) records(ctx context.Context, start string) (records []clientRecord, _ error) {
+	dump, err := c.dumpKeys(ctx, recordPrefix+start)
 	if err != nil {
-		return nil, fmt.Errorf("list the clients of the volume %s: %w", volume, err)
+		return nil, fmt.Errorf("list the clients of the volumes: %w", err)
 	}
 	for _, key := range slices.Sorted(maps.Keys(dump)) {
 		name, address, _ := strings.Cut(strings.TrimPrefix(key, recordPrefix), "/")
-		if a := parseAttachment(name); match(a) {
-			records = append(records, clientRecord{a, address})
-		}
+		records = append(records, clientRecord{parseAttachment(name), address})
 	}
 	return records, nil
 }
 
-// block puts the recorded clients of the matching attachments on the blocklist, and returns their addresses.
-func (c Client) block(ctx context.Context, volume string, match func(Attachment) bool) (blocked []string, _ error) {
-	records, err := c.records(ctx, volume, match)
+// block puts the recorded clients of some attachments of a volume on the blocklist, and returns their addresses.
+func (c Client) block(ctx context.Context, volume string, attachments []Attachment) (blocked []string, _ error) {
+	if len(attachments) == 0 {
+		return nil, nil
+	}
+	records, err := c.records(ctx, volume)
 	for _, r := range records {
-		if !isClientAddress(r.address) {
+		if !slices.Contains(attachments, r.Attachment) || !isClientAddress(r.address) {
 			continue
 		}
-		if err := c.ceph(ctx, "osd", "blocklist", "add", r.address, strconv.Itoa(int(blocklistDuration.Seconds()))); err != nil {
-			return nil, fmt.Errorf("put the client %s of %s on Ceph's blocklist: %w", r.address, r.Node, err)
+		if err := c.blockFor(ctx, r, blocklistDuration); err != nil {
+			return nil, err
 		}
 		blocked = append(blocked, r.address)
 	}
 	return blocked, err
 }
 
-// Release removes an attachment's user, records and blocklist entries. Call it only when the node has disconnected its
-// clients of the volume, or has rebooted.
-func (c Client) Release(ctx context.Context, a Attachment) error {
-	if err := c.deleteUser(ctx, a); err != nil {
+func (c Client) blockFor(ctx context.Context, r clientRecord, duration time.Duration) error {
+	if err := c.ceph(ctx, "osd", "blocklist", "add", r.address, strconv.Itoa(int(duration.Seconds()))); err != nil {
+		return fmt.Errorf("put the client %s of %s on Ceph's blocklist: %w", r.address, r.Node, err)
+	}
+	return nil
+}
+
+// Release removes an attachment's user and records, and ends its entries on the blocklist. Call it only when the node has
+// disconnected its clients of the volume, or has rebooted.
+//
+// Unless the clients have closed their sessions, their entries last a few more minutes. A metadata server would otherwise
+// wait for those clients.
+func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) error {
+	if err := a.check(); err != nil {
 		return err
 	}
-	records, err := c.records(ctx, a.Volume, a.is)
+	records, err := c.records(ctx, "")
 	for _, r := range records {
-		if isClientAddress(r.address) {
+		// A node chooses the addresses that it records, and must not end the entry of another node's client.
+		alsoOfOther := func(other clientRecord) bool { return other.address == r.address && other.Node != a.Node }
+		switch {
+		case r.Attachment != a:
+			continue
+		case !isClientAddress(r.address), slices.ContainsFunc(records, alsoOfOther):
+		case sessionsClosed:
 			if err := c.ceph(ctx, "osd", "blocklist", "rm", r.address); err != nil {
 				return fmt.Errorf("take the client %s of %s off Ceph's blocklist: %w", r.address, r.Node, err)
+			}
+		default:
+			if err := c.blockFor(ctx, r, sessionExpiry); err != nil {
+				return err
 			}
 		}
 		if err := c.ceph(ctx, "config-key", "rm", a.recordPrefix()+r.address); err != nil {
 			return fmt.Errorf("remove the record of a client of %s: %w", r.Node, err)
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return c.deleteUser(ctx, a) // This is last, because Attachments lists the users.
 }

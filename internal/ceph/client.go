@@ -53,6 +53,9 @@ func (c Client) Options() []string {
 	}
 }
 
+// FindPrograms returns an error with the next step if this host lacks Ceph's programs.
+func FindPrograms() error { return hosttool.Tool{Name: "ceph", Package: "ceph-common"}.Find() }
+
 func (c Client) run(ctx context.Context, program string, args ...string) (string, error) {
 	out, err := hosttool.Tool{Name: program, Package: "ceph-common", Input: string(c.Key)}.Run(ctx, append(c.Options(), args...)...)
 	if exit, ok := errors.AsType[*hosttool.ExitError](err); ok {

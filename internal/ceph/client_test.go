@@ -27,7 +27,7 @@ func TestRun_OmitsTheOutputFromErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir)
-	if _, err := (Client{}).Attachments(t.Context(), "a"); err == nil || !strings.HasSuffix(err.Error(), "ceph: interrupted") {
+	if _, err := (Client{}).Attachments(t.Context()); err == nil || !strings.HasSuffix(err.Error(), "ceph: interrupted") {
 		t.Errorf("got %v, want only the program's error message", err)
 	}
 }
@@ -54,11 +54,12 @@ func TestVolumes_RefuseInvalidInputBeforeRunningAProgram(t *testing.T) {
 	t.Setenv("PATH", "")
 	ctx := t.Context()
 	for _, v := range []Volumes{BlockPool{Name: "pool"}, FileSystem{Name: "fs"}} {
-		errs := []error{v.Create(ctx, "a", 0, nil), v.Revoke(ctx, Attachment{"a", "1", `n", allow *`})}
+		errs := []error{v.Create(ctx, "a", 0, nil), Client{}.Release(ctx, Attachment{"a", "1", `n", allow *`}, true)}
 		for _, name := range []string{"", "-f", "a.b", "a/b", "a@b", "a b", "A", strings.Repeat("a", 64)} {
 			_, sizeErr := v.Size(ctx, name)
 			_, grantErr := v.Grant(ctx, Attachment{name, "1", "node"})
-			errs = append(errs, sizeErr, grantErr, v.Create(ctx, name, 1, nil), v.Expand(ctx, name, 1), v.Delete(ctx, name), v.Revoke(ctx, Attachment{"a", name, "node"}),
+			errs = append(errs, sizeErr, grantErr, v.Create(ctx, name, 1, nil), v.Expand(ctx, name, 1), v.Delete(ctx, name), v.Revoke(ctx, name, nil),
+				Client{}.Release(ctx, Attachment{"a", name, "node"}, true),
 				v.CreateSnapshot(ctx, Snapshot{name, "s"}), v.CreateSnapshot(ctx, Snapshot{"a", name}), v.DeleteSnapshot(ctx, Snapshot{"a", name}))
 		}
 		for i, err := range errs {

@@ -30,6 +30,7 @@ func TestCluster(t *testing.T) {
 		t.Run(kind.name+"-Lifecycle", func(t *testing.T) { testLifecycle(t, c, kind.volumes, kind.name) })
 		t.Run(kind.name+"-MissingPoolIsNoMissingVolume", func(t *testing.T) { testMissingPool(t, kind.missing) })
 		t.Run(kind.name+"-RevokedNodeCannotWrite", func(t *testing.T) { testRevoke(t, c, kind.volumes, kind.name) })
+		t.Run(kind.name+"-CaptureIsIndependentOfItsVolume", func(t *testing.T) { testCapture(t, c, kind.volumes, kind.name) })
 	}
 	t.Run("GrantShutsOutTheOldWriter", func(t *testing.T) { testOneWriter(t, c) })
 	t.Run("UnfinishedCopyIsReplaced", func(t *testing.T) { testUnfinishedCopy(t, c) })

@@ -5,7 +5,8 @@
 // # Layout
 //
 // A volume of a BlockPool is the image POOL/VOLUME/data, alone in its RADOS namespace. A volume of a FileSystem is a
-// subvolume in the group "tripod". Volume names must be unique in the Ceph cluster.
+// subvolume in the group "tripod". Volume names must be unique in the Ceph cluster. The monitors' config-key store has a
+// record of each volume, snapshot and capture for a backup below tripod/volumes, tripod/snapshots and tripod/captures.
 //
 // # Access
 //
@@ -13,21 +14,21 @@
 // of that user's clients are recorded in the monitors, at tripod/clients/VOLUME.ID.NODE/ADDRESS in the config-key store.
 //
 // The user of a block volume has Ceph's profile rbd, so that a rebooted node can break its own old lock. That profile can
-// also add any address to the blocklist, or shorten its entry.
+// also add any address to the blocklist, or shorten its entry. Any node can record a foreign address, which Revoke then blocks.
 //
 // # One writer
 //
-// Deleting a user does not stop its clients, because their tickets stay valid for an hour. Only the blocklist does, and it
+// Taking away a user's rights does not stop its clients, because their tickets stay valid for an hour. Only the blocklist does, and it
 // needs each client's address. Ceph cannot supply that reliably: it forgets the watch and the session of a silent client,
 // and an idle client can lose its exclusive lock to a snapshot. The protocol is therefore:
 //
-//  1. Grant creates the user. For a block volume, it then revokes all other attachments.
+//  1. Grant creates the user. If only one node may write, the caller then revokes all other attachments.
 //  2. The node connects its client, and calls Register before that client writes. Register records the address, and then
 //     authenticates again.
-//  3. Revoke deletes the user, and then puts the recorded addresses on the blocklist. So either Register fails, or Revoke
+//  3. Revoke takes the user's rights, and then puts the recorded addresses on the blocklist. So either Register fails, or Revoke
 //     sees the address.
 //  4. The node discards its unwritten data and disconnects. It must kill ceph-fuse, which can hang instead of failing. Only
-//     then does Release take the addresses off the blocklist.
+//     then does Release end the entries on the blocklist, and delete the user.
 //
 // An address includes the nonce of one client, so the blocklist never affects a host's other volumes.
 package ceph

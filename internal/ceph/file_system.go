@@ -30,12 +30,17 @@ func (f FileSystem) command(verb, volume string, args ...string) []string {
 	return append(append(strings.Fields("fs "+verb), f.Name, volume, "--group_name="+subvolumeGroup), args...)
 }
 
+// Location is a subvolume's directory, and the pool and RADOS namespace of its files.
+type Location struct {
+	Path      string `json:"path"`
+	Pool      string `json:"data_pool"`
+	Namespace string `json:"pool_namespace"`
+}
+
 type subvolume struct {
-	State     string
-	Path      string
-	Quota     json.RawMessage `json:"bytes_quota"` // a number, or "infinite"
-	Pool      string          `json:"data_pool"`
-	Namespace string          `json:"pool_namespace"`
+	Location
+	State string
+	Quota json.RawMessage `json:"bytes_quota"` // a number, or "infinite"
 }
 
 // subvolume returns a complete volume, or ErrNotFound or ErrCopying.
@@ -186,25 +191,39 @@ func (f FileSystem) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	return nil
 }
 
+// Locate returns where a volume's data is. The result never changes.
+func (f FileSystem) Locate(ctx context.Context, volume string) (Location, error) {
+	s, err := f.subvolume(ctx, volume)
+	return s.Location, err
+}
+
 // Grant implements Volumes.
 func (f FileSystem) Grant(ctx context.Context, a Attachment) (Access, error) {
 	if err := a.check(); err != nil {
 		return Access{}, err
 	}
-	s, err := f.subvolume(ctx, a.Volume)
+	at, err := f.Locate(ctx, a.Volume)
 	if err != nil {
 		return Access{}, err
 	}
-	user, err := f.Client.createUser(ctx, a, "allow r fsname="+f.Name, "mds", fmt.Sprintf("allow rw fsname=%s path=%q", f.Name, s.Path),
-		"osd", fmt.Sprintf("allow rw pool=%q namespace=%q", s.Pool, s.Namespace))
-	return Access{Client: user, Path: s.Path}, err
+	return f.GrantAt(ctx, a, at)
+}
+
+// GrantAt is like Grant, but needs only the monitors. After a host has failed, the manager takes longer to return.
+func (f FileSystem) GrantAt(ctx context.Context, a Attachment, at Location) (Access, error) {
+	if err := cmp.Or(a.check(), checkLocation(f.Name, a.Volume)); err != nil {
+		return Access{}, err
+	}
+	user, err := f.Client.createUser(ctx, a, "allow r fsname="+f.Name, "mds", fmt.Sprintf("allow rw fsname=%s path=%q", f.Name, at.Path),
+		"osd", fmt.Sprintf("allow rw pool=%q namespace=%q", at.Pool, at.Namespace))
+	return Access{Client: user, Path: at.Path}, err
 }
 
 // Revoke implements Volumes. The metadata servers drop a session as soon as its client is on the blocklist.
-func (f FileSystem) Revoke(ctx context.Context, a Attachment) error {
-	if err := f.Client.deleteUser(ctx, a); err != nil {
-		return err
+func (f FileSystem) Revoke(ctx context.Context, volume string, match func(Attachment) bool) error {
+	revoked, err := f.Client.withdrawRights(ctx, volume, match)
+	if err == nil {
+		_, err = f.Client.block(ctx, volume, revoked)
 	}
-	_, err := f.Client.block(ctx, a.Volume, a.is)
 	return err
 }

@@ -163,6 +163,7 @@ func attach(t *testing.T, volumes ceph.Volumes, a ceph.Attachment) (client nodeC
 	if _, shared := volumes.(ceph.FileSystem); shared {
 		client, address = mountDirectory(t, access)
 	} else {
+		must(t, volumes.Revoke(t.Context(), a.Volume, a.IsNot))
 		client, address = openImage(t, access)
 	}
 	must(t, access.Register(t.Context(), a, address))

@@ -23,10 +23,17 @@ type Volumes interface {
 	// DeleteSnapshot deletes a snapshot if it exists. Either it fails, or an unfinished copy of the snapshot does.
 	DeleteSnapshot(context.Context, Snapshot) error
 
-	// Grant gives a node access to a volume.
+	// Grant gives a node access to a volume. If only one node may write, the caller must then revoke all other attachments,
+	// before it passes the key on. Of two simultaneous callers, at least one thereby revokes the other.
 	Grant(context.Context, Attachment) (Access, error)
-	// Revoke ends an attachment's access. When it returns, its clients can no longer write.
-	Revoke(context.Context, Attachment) error
+	// Revoke ends the access of a volume's matching attachments. When it returns, their clients can no longer write.
+	// It calls match only for attachments that existed before the first such call.
+	Revoke(ctx context.Context, volume string, match func(Attachment) bool) error
+
+	// GrantCapture lets a node read the volume's snapshot that has the name a.Volume. The node cannot change the volume.
+	GrantCapture(ctx context.Context, volume string, a Attachment) (Access, error)
+	// DeleteCapture ends that access, and deletes the snapshot if it exists.
+	DeleteCapture(context.Context, Snapshot) error
 }
 
 // Snapshot identifies a snapshot.

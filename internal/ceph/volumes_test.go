@@ -33,7 +33,7 @@ func testLifecycle(t *testing.T, c *cephtest.Cluster, v ceph.Volumes, prefix str
 	wantText(t, client, "tuesday")
 
 	client.close()
-	twice(t, func() error { return c.Admin.Release(ctx, original) })
+	twice(t, func() error { return c.Admin.Release(ctx, original, true) })
 	twice(t, func() error { return v.Delete(ctx, original.Volume) })
 	_, err := v.Grant(ctx, original)
 	wantError(t, "attach a deleted volume", err, ceph.ErrNotFound)
@@ -50,7 +50,7 @@ func testLifecycle(t *testing.T, c *cephtest.Cluster, v ceph.Volumes, prefix str
 	client = attach(t, v, copied)
 	wantText(t, client, "monday")
 	client.close()
-	must(t, c.Admin.Release(ctx, copied))
+	must(t, c.Admin.Release(ctx, copied, true))
 	must(t, v.Delete(ctx, copied.Volume))
 
 	left := c.Run(t, "rbd", "namespace", "ls", c.BlockPool.Name) + c.Run(t, "ceph", "config-key", "ls") + c.Run(t, "ceph", "auth", "ls")

@@ -33,6 +33,7 @@ var (
 		"/tripod/fencing0":    "the end of a key range",
 		"admission.json":      "a temporary file of the API server",
 		"backup-site":         "the temporary files of a running backup",
+		"/etc/ceph/ceph.conf": "Ceph's",
 		"boot_id":             "the kernel's",
 		"config.json":         "the operator's registry credentials",
 		"pulled.json":         "a temporary file",

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Peer is the health of a member of the control plane.
@@ -27,6 +28,10 @@ const (
 	// Install changes a host's packages. The same packages may be why another peer is unhealthy, so all must be healthy.
 	Install
 )
+
+// CephDetectionTime is how long Ceph may still count on a daemon that has stopped: an OSD's heartbeat grace of 20 seconds,
+// and the intervals of its heartbeats and reports.
+const CephDetectionTime = 35 * time.Second
 
 // MayStop returns nil if the named host may stop, and otherwise the reason. The host's own health does not count, and it
 // need not be among the peers.

@@ -24,6 +24,7 @@ const (
 	BackupVerify  Kind = "backup-verify"
 	VolumeRestore Kind = "volume-restore"
 	Poweroff      Kind = "poweroff"
+	StorageChange Kind = "storage-change"
 )
 
 // Rule says how one kind of operation depends on the others. Each feature decides what a second request of its own kind means.
@@ -77,6 +78,7 @@ var Table = []Rule{
 	{Kind: Backup, Title: "a backup", Details: "controld backup status", RefusedDuring: []Kind{Upgrade, Readdress, Poweroff, BackupVerify}},
 	{Kind: BackupVerify, Title: "a verification of the backups", Details: "controld backup status", RefusedDuring: []Kind{Poweroff, Backup}},
 	{Kind: VolumeRestore, Title: "a restore of volumes", Details: "controld backup status"},
+	{Kind: StorageChange, Title: "a change of Ceph's hosts or disks", Details: "controld storage", RefusedDuring: []Kind{Readdress, Poweroff}, RefusedUntilDone: []Kind{Upgrade}},
 	{Kind: Poweroff, Title: "a power-off of the site", Details: "controld status", WithoutQuorum: true},
 }
 

@@ -22,7 +22,7 @@ var (
 	errNoMethod   = errors.New("the Machine has no power control: add redfish, ipmi or wakeOnLAN to its spec")
 )
 
-// Hosts reaches the hosts of Machines. It has no state, and all exported fields except LockPeer are required.
+// Hosts reaches the hosts of Machines. It has no state, and all exported fields except LockPeer and Ceph are required.
 type Hosts struct {
 	Machines machine.Client
 	Kube     kubernetes.Interface
@@ -36,6 +36,8 @@ type Hosts struct {
 	Voters func(context.Context) map[string]bool
 	// LockPeer, if it is set, takes the disruption lock before a peer is switched off, or says why that must wait.
 	LockPeer func(ctx context.Context, peer, step string) error
+	// Ceph, if it is set, is asked before a host is switched off.
+	Ceph Ceph
 
 	knownPassword string // replaces the Secret for one Target
 }

@@ -73,8 +73,8 @@ func (h *Hosts) Check(ctx context.Context, m *machine.Machine, node *corev1.Node
 			return err
 		}
 	}
-	if request.IgnorePods {
-		return nil
+	if err := h.checkCeph(ctx, node, request); err != nil || request.IgnorePods {
+		return err
 	}
 	return h.checkNoWorkloads(ctx, node.Name, request.Requester)
 }

@@ -3,6 +3,8 @@ package sitebackup
 import (
 	"context"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // Method is how a volume was captured.
@@ -25,6 +27,13 @@ type VolumeDriver interface {
 	Fill(ctx context.Context, handle string, write func(View) error) error
 	// Recover thaws, unmounts and deletes what an earlier process left behind.
 	Recover(context.Context) error
+}
+
+// SharedVolumeDriver is a VolumeDriver for volumes that belong to no node. The leader that sends a job grants the access to them.
+type SharedVolumeDriver interface {
+	VolumeDriver
+	// WithLeader returns the driver for one job.
+	WithLeader(hostapi.Target) VolumeDriver
 }
 
 // CaptureRequest names the volumes to capture together.

@@ -13,6 +13,7 @@ import (
 var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/admin/series":         {"internal/auth/admincredential", "Series"},
 	"/tripod/applications/":        {"controlplane/internal/apps", "storedRecord"},
+	"/tripod/ceph/":                {"controlplane/internal/ceph", "connection"},
 	"/tripod/cluster":              {"controlplane/seal", "Contents"},
 	"/tripod/dns":                  {"internal/sitedns", "Record"},
 	"/tripod/fencing/lease-time":   {"controlplane/internal/fencing", "storedLeaseTime"},

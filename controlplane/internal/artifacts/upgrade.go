@@ -21,12 +21,13 @@ type UpgradeDependencies struct {
 	Snapshots *snapshots.Manager
 	Predictor *whatif.Predictor
 	Fencing   *fencing.Manager
+	Ceph      upgrade.Ceph
 }
 
 func (s *Server) newCoordinator(d UpgradeDependencies) *upgrade.Coordinator {
 	return &upgrade.Coordinator{
 		Records: s.Records, Supply: s.Supply, Cluster: upgradeClusterAdapter{Peer: s.Peer, snapshots: d.Snapshots},
-		Drains: d.Predictor.Local, Fencing: d.Fencing, Operations: s.Operations, PKI: s.PKI, ConfigFile: peer.DefaultConfigPath, Log: s.Log,
+		Drains: d.Predictor.Local, Fencing: d.Fencing, Ceph: d.Ceph, Operations: s.Operations, PKI: s.PKI, ConfigFile: peer.DefaultConfigPath, Log: s.Log,
 	}
 }
 

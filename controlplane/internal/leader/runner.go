@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/controllers/diskprovisioner"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
@@ -56,6 +57,8 @@ type Runner struct {
 	Paused func() bool
 	// VolumeRestorer fills the volumes that the provisioner creates for a restore.
 	VolumeRestorer restoreclaim.Restorer
+	// Ceph creates the provisioner's volumes on Ceph.
+	Ceph diskprovisioner.Ceph
 	// MayChangeDefaultPool reports whether a majority of the peers accepts this peer's loadBalancerAddresses.
 	MayChangeDefaultPool func(context.Context) bool
 	// CheckLeader returns an error if the cluster has no leader.

@@ -58,6 +58,10 @@ var starters = map[operation.Kind]starter{
 	operation.VolumeRestore: func(ctx context.Context, p *testPeer) error {
 		return p.registry.Check(ctx, operation.VolumeRestore)
 	},
+	// A change of the storage needs Ceph, so this only asks for its admission.
+	operation.StorageChange: func(ctx context.Context, p *testPeer) error {
+		return p.registry.Check(ctx, operation.StorageChange)
+	},
 	operation.Upgrade: func(ctx context.Context, p *testPeer) error {
 		if _, err := p.upgrades.Begin(ctx, upgrade.Request{System: true}); err != nil {
 			return err

@@ -14,12 +14,14 @@ import (
 )
 
 // Feature serves `controld readdress`, and applies address changes to this peer and to the cluster. nextStart returns the
-// error with which the next start would fail. answersAt is passed to WatchReplacement.
-func (s *State) Feature(p *feature.Peer, nextStart func() error, answersAt func(context.Context, string) bool) feature.Feature {
+// error with which the next start would fail. answersAt is passed to WatchReplacement, and checkCeph to the Service.
+func (s *State) Feature(p *feature.Peer, nextStart func() error, answersAt func(context.Context, string) bool,
+	checkCeph func(context.Context, []peer.AddressChange) error,
+) feature.Feature {
 	client := func() (dynamic.Interface, error) { return clientWithQuorum(p) }
 	service := &Service{
 		State: s, Raft: p.Raft, Config: p.Config, Records: p.Records,
-		ListHosts: p.ListHosts, API: client, APINames: p.PKI.APINames, Operations: p.Operations,
+		ListHosts: p.ListHosts, API: client, APINames: p.PKI.APINames, Operations: p.Operations, CheckCeph: checkCeph,
 	}
 	local := &PeerUpdater{State: s, Raft: p.Raft, Config: p.Config, Ready: p.Readiness.Ready, CheckNextStart: nextStart, Log: p.Log}
 	return feature.Feature{

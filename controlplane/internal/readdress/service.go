@@ -29,7 +29,7 @@ const (
 
 var errNotRejoined = errors.New("the peer has not rejoined since the restore")
 
-// Service serves `controld readdress` on the admin socket. It needs no quorum. All fields are required.
+// Service serves `controld readdress` on the admin socket. It needs no quorum. All fields except CheckCeph are required.
 type Service struct {
 	State      *State
 	Raft       Raft
@@ -41,6 +41,8 @@ type Service struct {
 	API func() (dynamic.Interface, error)
 	// APINames returns the extra names and addresses of the API certificate.
 	APINames func() ([]string, error)
+	// CheckCeph returns an error if Ceph's daemons use the old address of one of the hosts.
+	CheckCeph func(ctx context.Context, hosts []peer.AddressChange) error
 }
 
 // Routes returns the routes of `controld readdress`.
@@ -162,6 +164,9 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	}
 	if !slices.ContainsFunc(status.Changes, func(c peer.AddressChange) bool { return c.From != c.To }) && len(record.Nodes) == 0 {
 		return status, errors.Join(errors.New("the mapping matches no peer, node, virtual IP, AddressPool or Service: write the old address first, as OLD=NEW"), objectsErr)
+	}
+	if err := s.checkCeph(ctx, &status, peers); err != nil {
+		return status, err
 	}
 	if replaces && !slices.Equal(mapping, previous.Mapping) {
 		status.Notes = append(status.Notes, "This replaces the planned change "+previous.String()+".")

@@ -45,6 +45,7 @@ var keyRules = []keyRule{
 	{"/tripod/fencing/settings", preferCurrent, "fencing settings"},
 	{"/tripod/fencing/lease-time", preferCurrent, "fencing settings"},
 	{"/tripod/dns", preferCurrent, "DNS settings"},
+	{"/tripod/ceph/", preferCurrent, "the connection to Ceph"},
 	{"/tripod/backup/passwords/", preferCurrent, "passwords of backup destinations"},
 	{"/tripod/supply/", preferCurrent, "packages and images in the supply"},
 

@@ -17,7 +17,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	storagevolume "k8s.io/component-helpers/storage/volume"
 
-	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 	"github.com/tripod-cluster/tripod/store"
@@ -36,18 +35,21 @@ type SiteVolumes struct {
 	Filled []string
 	// Empty PVCs were excluded from the backup. Pending ones should have been in it.
 	Empty, Pending []string
-	// External PVCs keep their PVs, which belong to other drivers.
+	// External PVCs keep their PVs, whose volumes were not on the old hosts.
 	External []string
+	// CephIsLost means that Ceph ran on the old hosts. Its PVCs wait for a new Ceph cluster.
+	CephIsLost bool
 }
 
 // ReplaceHosts edits the snapshot of a backup set for a site whose hosts are all new. It removes the Nodes with their pods
-// and local volumes, and makes the PVCs wait for the set's data. It must run before PreventReruns, which holds back the
+// and volumes, and makes the PVCs wait for the set's data. It must run before PreventReruns, which holds back the
 // pods that it unbinds. After an error, the state must not be used.
-func ReplaceHosts(ctx context.Context, s *store.Store, set sitebackup.Set, encryptionConfig string) (SiteVolumes, error) {
+func ReplaceHosts(ctx context.Context, s *store.Store, set sitebackup.Set, keys Keyring) (SiteVolumes, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
-	a := &siteAmender{storageCodec: &storageCodec{encryptionConfig: encryptionConfig}, state: s, set: set, removedVolumes: map[string]bool{}}
+	a := &siteAmender{storageCodec: &storageCodec{encryptionConfig: keys.Active.Path}, state: s, set: set, removedVolumes: map[string]bool{}}
 	err := errors.Join(
+		a.forgetOwnCeph(ctx, keys),
 		forEachKey(s, podPrefix, func(kv *mvccpb.KeyValue) error { return a.amendPod(ctx, kv) }),
 		forEachKey(s, "/registry/resourceclaims/", func(kv *mvccpb.KeyValue) error { return a.deallocateDevices(ctx, kv) }),
 		forEachKey(s, volumePrefix, func(kv *mvccpb.KeyValue) error { return a.removeLocalVolume(ctx, kv) }),
@@ -93,7 +95,7 @@ func (a *siteAmender) deallocateDevices(ctx context.Context, kv *mvccpb.KeyValue
 
 func (a *siteAmender) removeLocalVolume(ctx context.Context, kv *mvccpb.KeyValue) error {
 	pv := &corev1.PersistentVolume{}
-	if err := a.decode(ctx, volumeResource, kv, pv); err != nil || pv.Spec.CSI == nil || pv.Spec.CSI.Driver != disks.Driver {
+	if err := a.decode(ctx, volumeResource, kv, pv); err != nil || pv.Spec.CSI == nil || !a.isLost(pv.Spec.CSI.Driver) {
 		return err
 	}
 	a.removedVolumes[pv.Name] = true
@@ -106,7 +108,7 @@ func (a *siteAmender) removeLocalSnapshot(ctx context.Context, kv *mvccpb.KeyVal
 	if err := a.decode(ctx, schema.GroupResource{Group: "snapshot.storage.k8s.io", Resource: "volumesnapshotcontents"}, kv, content); err != nil {
 		return err
 	}
-	if driver, _, _ := unstructured.NestedString(content.Object, "spec", "driver"); driver != disks.Driver {
+	if driver, _, _ := unstructured.NestedString(content.Object, "spec", "driver"); !a.isLost(driver) {
 		return nil
 	}
 	ref, _, _ := unstructured.NestedStringMap(content.Object, "spec", "volumeSnapshotRef")

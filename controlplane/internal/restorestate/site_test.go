@@ -34,8 +34,8 @@ func TestReplaceHosts_DecidesForEachPVC(t *testing.T) {
 		set.Volumes = append(set.Volumes, sitebackup.Volume{UID: name, VolumeResult: sitebackup.VolumeResult{Outcome: outcome}})
 	}
 	s := newStoreWithValues(t, values)
-	got, err := ReplaceHosts(t.Context(), s, set, "")
-	if want := "{[shop/saved] [shop/excluded] [shop/failed] [shop/unsupported]}"; err != nil || fmt.Sprint(got) != want || !hasKey(s, volumePrefix+"unsupported") {
+	got, err := ReplaceHosts(t.Context(), s, set, Keyring{})
+	if want := "{[shop/saved] [shop/excluded] [shop/failed] [shop/unsupported] false}"; err != nil || fmt.Sprint(got) != want || !hasKey(s, volumePrefix+"unsupported") {
 		t.Fatalf("got %v, %v, want %s, and the other driver's PV", got, err, want)
 	}
 	var record sitebackup.Restore
@@ -65,7 +65,7 @@ func TestReplaceHosts_RemovesNodesAndTheirPods(t *testing.T) {
 		podPrefix + "shop/once":  pod("once", corev1.RestartPolicyNever, corev1.PodRunning),
 		podPrefix + "shop/done":  pod("done", corev1.RestartPolicyNever, corev1.PodSucceeded),
 	})
-	if _, err := ReplaceHosts(t.Context(), s, sitebackup.Set{}, ""); err != nil || hasKey(s, nodePrefix+"old") || hasKey(s, podPrefix+"shop/owned") {
+	if _, err := ReplaceHosts(t.Context(), s, sitebackup.Set{}, Keyring{}); err != nil || hasKey(s, nodePrefix+"old") || hasKey(s, podPrefix+"shop/owned") {
 		t.Fatalf("got %v, want the Node and the owned pod removed", err)
 	}
 	if bare := new(corev1.Pod); !new(storageCodec).get(t.Context(), s, podResource, podPrefix+"shop/bare", bare) || bare.Spec.NodeName != "" {
@@ -77,7 +77,7 @@ func TestReplaceHosts_RemovesNodesAndTheirPods(t *testing.T) {
 }
 
 func TestReplaceHosts_FailsOnUnreadablePVC(t *testing.T) {
-	if _, err := ReplaceHosts(t.Context(), newStoreWithValues(t, map[string][]byte{claimPrefix + "shop/data": []byte("damaged")}), sitebackup.Set{}, ""); err == nil {
+	if _, err := ReplaceHosts(t.Context(), newStoreWithValues(t, map[string][]byte{claimPrefix + "shop/data": []byte("damaged")}), sitebackup.Set{}, Keyring{}); err == nil {
 		t.Error("got no error, want the restore to stop")
 	}
 }
@@ -90,7 +90,7 @@ func TestReplaceHosts_RemovesMachinesAndLocalSnapshots(t *testing.T) {
 		values[snapshotContentPrefix+name] = fmt.Appendf(nil, header+`"kind":"VolumeSnapshotContent","spec":{"driver":%q,"volumeSnapshotRef":{"namespace":"shop","name":%q,"uid":"1"}}}`, driver, name)
 	}
 	s := newStoreWithValues(t, values)
-	if _, err := ReplaceHosts(t.Context(), s, sitebackup.Set{}, ""); err != nil {
+	if _, err := ReplaceHosts(t.Context(), s, sitebackup.Set{}, Keyring{}); err != nil {
 		t.Fatal(err)
 	}
 	for key := range values {
@@ -123,7 +123,7 @@ func TestReplaceHosts_KeepsFencingWithoutTheOldHosts(t *testing.T) {
 		"/tripod/fencing/leases/old": false, "/registry/masterleases/192.0.2.1": false,
 	} {
 		s := newStoreWithValues(t, map[string][]byte{key: []byte("{}")})
-		if _, err := ReplaceHosts(t.Context(), s, sitebackup.Set{}, ""); err != nil || hasKey(s, key) != want {
+		if _, err := ReplaceHosts(t.Context(), s, sitebackup.Set{}, Keyring{}); err != nil || hasKey(s, key) != want {
 			t.Errorf("%s: got kept=%t and %v, want kept=%t", key, hasKey(s, key), err, want)
 		}
 	}

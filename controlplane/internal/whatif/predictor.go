@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/ceph"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/fencing"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -39,11 +40,12 @@ type Predictor struct {
 
 	scheduler func() (*simulation.Simulation, error)
 	fencing   *fencing.Manager
+	ceph      *ceph.Manager
 }
 
 // New returns a Predictor. scheduler returns a simulation of the leader's scheduler.
-func New(local *feature.Peer, scheduler func() (*simulation.Simulation, error), fencer *fencing.Manager) *Predictor {
-	p := &Predictor{Peer: local, scheduler: scheduler, fencing: fencer}
+func New(local *feature.Peer, scheduler func() (*simulation.Simulation, error), fencer *fencing.Manager, storage *ceph.Manager) *Predictor {
+	p := &Predictor{Peer: local, scheduler: scheduler, fencing: fencer, ceph: storage}
 	p.Local = whatif.NewService(p.loadWhatifCluster)
 	return p
 }
@@ -73,7 +75,19 @@ func (p *Predictor) localWhatif(ctx context.Context, q report.Query) (report.Rep
 	if q.Drain {
 		scenario = report.Drain
 	}
-	return p.Local.Report(ctx, scenario, q.Host, q.After)
+	page, err := p.Local.Report(ctx, scenario, q.Host, q.After)
+	if err != nil {
+		return page, err
+	}
+	// Ceph is asked here and not in the simulation, which also runs for every status.
+	names := make([]string, len(page.Hosts))
+	for i, host := range page.Hosts {
+		names[i] = host.Name
+	}
+	for name, refusal := range p.ceph.Refusals(ctx, names) {
+		page.Hosts[slices.Index(names, name)].CephProblem = refusal.Error()
+	}
+	return page, nil
 }
 
 func (p *Predictor) localWhatifWarnings(ctx context.Context, _ hostapi.None) (report.Warnings, error) {

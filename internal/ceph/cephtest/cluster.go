@@ -84,11 +84,7 @@ func Start(t *testing.T) *Cluster {
 		c.startDaemon(t, host, "mds", host)
 	}
 	c.BlockPool, c.FileSystem = ceph.BlockPool{Client: c.Admin, Name: "replicated"}, ceph.FileSystem{Client: c.Admin, Name: "shared"}
-	for _, pool := range []string{c.BlockPool.Name, "shared.meta", "shared.data"} {
-		c.Run(t, "ceph", "osd", "pool", "create", pool)
-	}
-	c.Run(t, "ceph", "fs", "new", c.FileSystem.Name, "shared.meta", "shared.data")
-	c.Run(t, "rbd", "pool", "init", c.BlockPool.Name)
+	must(t, c.Admin.CreatePools(t.Context(), c.BlockPool.Name, c.FileSystem.Name))
 	poll.UntilNoError(t, Timeout, "the manager serves the file system", func() error {
 		_, err := Run(t, c.Admin, "ceph", "fs", "subvolumegroup", "ls", c.FileSystem.Name)
 		return err

@@ -42,7 +42,7 @@ func (p Phase) Checks() (checks []Check) {
 
 // The checks. `controld doctor` reports its checks in this order.
 var (
-	CheckHosts     = defineCheck("hosts", PhaseDoctor|PhaseUpgrade, "Both daemons respond, unless the host was switched off on purpose. An upgrade needs every host that it does not skip to be healthy.")
+	CheckHosts     = defineCheck("hosts", PhaseDoctor|PhaseUpgrade, "Both daemons respond, unless the host was switched off on purpose. An upgrade needs every host that it does not skip to be healthy. With `--system` or `--reboot`, Ceph must be able to do without each of them.")
 	CheckStatus    = defineCheck("status", PhaseDoctor, "Neither status command reports a problem.")
 	CheckDiskSpace = defineCheck("disk-space", PhasePeer|PhaseNode|PhaseDoctor, fmt.Sprintf(
 		"The file systems are writable, and have free inodes and %d%% or %d GiB free. Doctor checks those of the daemons, containerd and /var/log. "+

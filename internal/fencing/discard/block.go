@@ -66,6 +66,7 @@ func (h *Host) addDisks(v *Volume, path string, movable bool) {
 	switch {
 	case hasDriver(dir, "drbd"): // It writes to the local replica, and replicates on any port, from any pod or over RDMA.
 		v.Unfilterable = true
+	case hasDriver(dir, "rbd") && strings.Contains(readAttribute(dir, "device/config_info"), "name="+cephUserPrefix):
 	case hasDriver(dir, "rbd") || hasDriver(dir, "nbd"):
 		v.UnknownServers = true
 	case len(lower) > 0:

@@ -111,6 +111,9 @@ func (h *Host) describeMount(m *mountinfo.Info, movable bool) (v Volume, shared 
 	if v.isNFS() {
 		return h.describeNFS(v, options)
 	}
+	if h.isStagedByCephDriver(m) {
+		return v, true
+	}
 	v.UnknownServers = true
 	switch {
 	case m.FSType == "ceph": // The kernel's client has only TCP.

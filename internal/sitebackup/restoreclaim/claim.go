@@ -22,7 +22,7 @@ type Restorer interface {
 	// Find returns the record that permits the PVC to be filled, or an error that says why there is none.
 	Find(*corev1.PersistentVolumeClaim) (sitebackup.Restore, error)
 	// Fill starts to fill the PVC's new volume when an attempt is due, and reports whether its data is complete.
-	Fill(claim *corev1.PersistentVolumeClaim, node, handle string) (complete bool)
+	Fill(claim *corev1.PersistentVolumeClaim, driver, node, handle string) (complete bool)
 }
 
 // Token returns the token of the restore that a PVC refers to, or "". A PVC keeps it after it is bound.

@@ -53,6 +53,9 @@ type Host struct {
 	Services  []Impact `json:"services"`
 	// BlockingBudgets names the PodDisruptionBudgets that can keep a drain from finishing, as namespace/name.
 	BlockingBudgets []string `json:"blockingBudgets,omitempty"`
+	// CephProblem says why volumes on Ceph would be unavailable without the host, or why that is not known. The outcomes of
+	// pods do not reflect it.
+	CephProblem string `json:"cephProblem,omitempty"`
 }
 
 // Quorum is the state of the control plane without the host and without the peers that are already down.

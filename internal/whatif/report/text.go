@@ -34,6 +34,9 @@ func (r Report) WriteSummary(out io.Writer) error {
 			}
 		}
 		var outages []string
+		if host.CephProblem != "" {
+			outages = append(outages, "volumes on Ceph")
+		}
 		for _, outcome := range []Outcome{Stops, Unknown, Interrupted} {
 			for _, impact := range slices.Concat(host.Workloads, host.Services) {
 				if impact.Outcome == outcome {
@@ -84,6 +87,9 @@ func (h Host) writeOverview(out io.Writer, scenario Scenario) {
 		fmt.Fprintln(out, "  The node would be fenced.")
 	} else if h.NotFencedBecause != "" {
 		fmt.Fprintf(out, "  The node would not be fenced, because %s.\n", h.NotFencedBecause)
+	}
+	if h.CephProblem != "" {
+		fmt.Fprintf(out, "  Volumes on Ceph can become unavailable: %s.\n", h.CephProblem)
 	}
 	for _, budget := range h.BlockingBudgets {
 		fmt.Fprintf(out, "  The PodDisruptionBudget %s can keep the drain from finishing.\n", budget)

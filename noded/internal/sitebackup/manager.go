@@ -157,6 +157,9 @@ func (m *Manager) runJob(ctx context.Context, job sitebackup.Job, progress *prog
 		return nil, err
 	}
 	defer gateway.close()
+	if shared, ok := driver.(sitebackup.SharedVolumeDriver); ok {
+		driver = shared.WithLeader(hostapi.Endpoint{Client: &http.Client{Transport: gateway.transport}, URL: "https://" + gateway.address})
+	}
 
 	progress.setStep("waiting for an earlier job to end")
 	ctx, cancel := context.WithCancelCause(ctx)

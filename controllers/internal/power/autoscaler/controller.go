@@ -40,6 +40,8 @@ type Config struct {
 	Upgrade  func() (Upgrade, error)
 	// IsPeer reports whether a control-plane peer runs on the node's host.
 	IsPeer func(*corev1.Node) bool
+	// RunsCeph reports whether the named node's host has Ceph daemons.
+	RunsCeph func(node string) bool
 	// IsWitness reports whether another node's fencing lease depends on the named node.
 	IsWitness func(node string) bool
 	// CAGeneration is the generation of the CA that issues certificates.

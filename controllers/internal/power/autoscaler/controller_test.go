@@ -44,6 +44,7 @@ func runController(t *testing.T, c *runtimetest.Cluster, machines machine.Client
 		},
 		Upgrade:   func() (Upgrade, error) { return Upgrade{}, nil },
 		IsPeer:    func(*corev1.Node) bool { return false },
+		RunsCeph:  func(string) bool { return false },
 		IsWitness: func(string) bool { return false },
 	}
 	c.Run(t, map[string]runtime.Builder{"autoscaler": func(q runtime.Queue) (runtime.Controller, error) {

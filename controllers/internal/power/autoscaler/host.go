@@ -22,7 +22,7 @@ type host struct {
 	pods    []*corev1.Pod                 // sorted by namespace and name
 	rows    map[*corev1.Pod]*podtable.Row // of the pods that are partial
 
-	isPeer, isWitness, hasDRADevices bool
+	isPeer, runsCeph, isWitness, hasDRADevices bool
 }
 
 // operatorHold says why the host must be left to the operator, or returns "".

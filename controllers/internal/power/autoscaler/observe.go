@@ -92,7 +92,7 @@ func (o *observer) hosts(ctx context.Context) (hosts []host, err error) {
 			return nil, fmt.Errorf("read node %s: %w", node.Name, err)
 		}
 		slices.SortFunc(h.pods, comparePodNames)
-		h.isPeer, h.hasDRADevices = o.config.IsPeer(h.node), hasDevices[node.Name]
+		h.isPeer, h.runsCeph, h.hasDRADevices = o.config.IsPeer(h.node), o.config.RunsCeph(node.Name), hasDevices[node.Name]
 		hosts = append(hosts, h)
 	}
 	slices.SortFunc(hosts, func(a, b host) int { return cmp.Compare(a.node.Name, b.node.Name) })

@@ -132,6 +132,8 @@ func (p *planner) hostBlocker(h *hostPlan) string {
 	switch hold := h.operatorHold(h.recorded); {
 	case h.isPeer:
 		return "it is a control-plane peer"
+	case h.runsCeph:
+		return "it has Ceph daemons"
 	case hold != "":
 		return hold
 	case h.node.Annotations[scaleDownDisabledAnnotation] == "true":

@@ -31,6 +31,7 @@ func emptyDir(medium corev1.StorageMedium) []corev1.Volume {
 // blockers change a fixture whose host "a" has one small pod, so that the host must stay on. The keys are the reasons.
 var blockers = map[string]func(*fixture, *host){
 	"control-plane peer":   func(_ *fixture, h *host) { h.isPeer = true },
+	"Ceph daemons":         func(_ *fixture, h *host) { h.runsCeph = true },
 	"DRA devices":          func(_ *fixture, h *host) { h.hasDRADevices = true },
 	"scale-down-disabled":  func(_ *fixture, h *host) { h.node.Annotations[scaleDownDisabledAnnotation] = "true" },
 	"node is not Ready":    func(_ *fixture, h *host) { setReady(h.node, corev1.ConditionFalse) },

@@ -48,7 +48,7 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 		redactor.Add(token.Secret)
 		return nil
 	})
-	err = cmp.Or(err, addHardenedApplications(ctx, redactor, objects))
+	err = cmp.Or(err, addHardenedApplications(ctx, redactor, objects), addCephKeys(ctx, redactor, objects))
 	for _, resource := range scannedResources {
 		err = cmp.Or(err, objects.eachObject(ctx, resource, func(object runtime.Object) error {
 			addObject(redactor, object)
@@ -56,6 +56,21 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 		}))
 	}
 	return redactor, cmp.Or(err, redactor.Err())
+}
+
+func addCephKeys(ctx context.Context, redactor *redact.Redactor, objects *ObjectReader) error {
+	return objects.eachValue(ctx, "/tripod/ceph/", func(plain []byte) error {
+		var connection struct {
+			Key        string `json:"key"`
+			MonitorKey string `json:"monitorKey"`
+		}
+		if json.Unmarshal(plain, &connection) != nil {
+			return errors.New("the connection to Ceph cannot be decoded")
+		}
+		redactor.Add(connection.Key)
+		redactor.Add(connection.MonitorKey)
+		return nil
+	})
 }
 
 // addConfiguredCredentials skips the files that it cannot read, because controld cannot use those either.

@@ -74,3 +74,11 @@ func TestNewRedactor_ReplicationControllerWithoutPods(t *testing.T) {
 		"spec": {"template": {"spec": {"containers": [{"env": [{"name": "A", "value": "planted-env"}]}]}}}}`)
 	c.expectRedaction([]string{"planted-env"})
 }
+
+func TestNewRedactor_CephConnection(t *testing.T) {
+	const fsid, key, monitorKey = "0b1c8f52-7a3e-4d69-9c41-5e2f8a6d7b30", "planted-admin-key", "planted-monitor-key"
+	c := newFakeCluster(t)
+	record := `{"fsid": "` + fsid + `", "key": "` + key + `", "monitorKey": "` + monitorKey + `"}`
+	c.must(c.store.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/tripod/ceph/connection"), Value: []byte(record)}}).Err)
+	c.expectRedaction([]string{key, monitorKey}, fsid)
+}

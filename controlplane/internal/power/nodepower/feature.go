@@ -16,11 +16,11 @@ import (
 )
 
 // New returns a peer's Manager. The API server need not exist yet.
-func New(p *feature.Peer) *Manager {
-	return &Manager{Hosts: func() (*power.Hosts, error) { return clusterHosts(p) }, Operations: p.Operations}
+func New(p *feature.Peer, ceph power.Ceph) *Manager {
+	return &Manager{Hosts: func() (*power.Hosts, error) { return clusterHosts(p, ceph) }, Operations: p.Operations}
 }
 
-func clusterHosts(p *feature.Peer) (*power.Hosts, error) {
+func clusterHosts(p *feature.Peer, ceph power.Ceph) (*power.Hosts, error) {
 	if p.Identity.Alone {
 		return nil, errors.New("this host is running a test restore (--alone), which does not control the power of hosts")
 	}
@@ -38,7 +38,7 @@ func clusterHosts(p *feature.Peer) (*power.Hosts, error) {
 	members := Membership{Raft: p.Raft}
 	return &power.Hosts{
 		Machines: machine.Client{Dynamic: custom, ClusterID: p.Raft.ClusterID()},
-		Kube:     kube, Nodes: p.API.CachedNodes, NodeTarget: p.NodeTarget, Peers: members.Peers, Voters: members.Voters,
+		Kube:     kube, Nodes: p.API.CachedNodes, NodeTarget: p.NodeTarget, Peers: members.Peers, Voters: members.Voters, Ceph: ceph,
 	}, nil
 }
 

@@ -32,10 +32,18 @@ type cluster interface {
 
 func clusterID(c cluster) string { return fmt.Sprintf("%016x", c.ClusterID()) }
 
+// SharedStorage controls the nodes' access to volumes that belong to no node.
+type SharedStorage interface {
+	// RunJob calls send unless the job's work is already done. The node reaches the job's volumes until send returns.
+	RunJob(ctx context.Context, node string, job sitebackup.Job, send func() error) error
+}
+
 // Manager opens the destination that a peer's configuration names.
 type Manager struct {
 	// Pruning is held for reading by restores, and for writing while sets and their data are deleted.
 	Pruning sync.RWMutex
+	// Ceph must be set before a job for volumes on Ceph runs.
+	Ceph SharedStorage
 
 	peer    *feature.Peer
 	cluster cluster

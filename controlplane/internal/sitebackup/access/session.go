@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/sitebackup/jobclient"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
@@ -87,7 +88,15 @@ func (s *Session) RunJob(ctx context.Context, node string, job sitebackup.Job, p
 		defer revoke()
 	}
 	job.Gateway = "https://" + hostport.Join(p.Identity.Address, p.Config.APIPort)
-	return jobclient.Run(ctx, p.NodeTarget(nodes[i]), job, progress)
+	if job.Driver != cephapi.Driver {
+		return jobclient.Run(ctx, p.NodeTarget(nodes[i]), job, progress)
+	}
+	var results []sitebackup.VolumeResult
+	err = s.manager.Ceph.RunJob(ctx, node, job, func() (err error) {
+		results, err = jobclient.Run(ctx, p.NodeTarget(nodes[i]), job, progress)
+		return err
+	})
+	return results, err
 }
 
 // addPasswords replaces the parts of a job with copies that have the passwords, and returns what the node must reach.

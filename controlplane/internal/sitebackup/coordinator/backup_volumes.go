@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
 )
@@ -84,7 +83,7 @@ func (b *backupRun) saveGroup(ctx context.Context, group []*volume, podUIDs []st
 		}
 		job.Volumes = append(job.Volumes, entry)
 	}
-	results, jobErr := b.session.RunJob(ctx, group[0].Node, sitebackup.Job{Driver: disks.Driver, Backup: job}, report)
+	results, jobErr := b.session.RunJob(ctx, group[0].Node, sitebackup.Job{Driver: group[0].driver, Backup: job}, report)
 	for i, v := range group {
 		failure := jobErr
 		if failure == nil {

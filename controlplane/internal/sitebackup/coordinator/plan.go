@@ -9,6 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephnode"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
@@ -27,6 +29,7 @@ type inventory struct {
 // volume is an entry of a new set. Its Outcome is empty if its node has yet to back it up.
 type volume struct {
 	sitebackup.Volume
+	driver  string
 	capture sitebackup.CaptureVolume
 	// lacksData is set for a Pending PVC that was restored from a set without its data.
 	lacksData bool
@@ -36,7 +39,7 @@ func (v *volume) leaveOut(outcome sitebackup.Outcome, reason string) {
 	v.VolumeResult = sitebackup.VolumeResult{Outcome: outcome, Reason: shorten(reason)}
 }
 
-const unsupportedReason = "only volumes of " + disks.Driver + " can be captured: back it up by other means, and annotate the %s with " + sitebackup.ExcludeAnnotation + "=true"
+const unsupportedReason = "only volumes of " + disks.Driver + " and " + cephapi.Driver + " can be captured: back it up by other means, and annotate the %s with " + sitebackup.ExcludeAnnotation + "=true"
 
 func (in inventory) optsOut(object metav1.ObjectMeta) bool {
 	return slices.ContainsFunc([]metav1.ObjectMeta{object, in.namespaces[object.Namespace]}, func(m metav1.ObjectMeta) bool {
@@ -80,6 +83,12 @@ func (in inventory) classify(claim *corev1.PersistentVolumeClaim) *volume {
 	bound := pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim.UID
 	if bound {
 		v.Node, v.CapacityBytes = nodeOf(pv), pv.Spec.Capacity.Storage().Value()
+		if pv.Spec.CSI != nil {
+			v.driver = pv.Spec.CSI.Driver
+		}
+	}
+	if v.driver == cephapi.Driver {
+		v.Node = in.nodeForCeph(v)
 	}
 	switch {
 	case in.optsOut(claim.ObjectMeta):
@@ -91,8 +100,10 @@ func (in inventory) classify(claim *corev1.PersistentVolumeClaim) *volume {
 		v.lacksData = restoreclaim.Token(claim) == restoreclaim.MissingData
 	case !bound:
 		v.leaveOut(sitebackup.Unbound, "the PVC has no volume yet")
-	case pv.Spec.CSI == nil || pv.Spec.CSI.Driver != disks.Driver:
+	case v.driver != disks.Driver && v.driver != cephapi.Driver:
 		v.leaveOut(sitebackup.Unsupported, fmt.Sprintf(unsupportedReason, "PVC"))
+	case v.driver == cephapi.Driver && v.Node == "":
+		v.leaveOut(sitebackup.Failed, cephnode.NoClient)
 	case in.nodes[v.Node] == nil:
 		v.leaveOut(sitebackup.Failed, fmt.Sprintf("its node %q is not in the cluster: join the node again, or delete the PVC", v.Node))
 	case isDown(in.nodes[v.Node]):
@@ -127,7 +138,8 @@ func (v *volume) usedBy(pod *podtable.Row) bool {
 	})
 }
 
-// nextGroup splits off the first of a node's volumes, with all volumes that pods connect to it, and names those pods.
+// nextGroup splits off the first of a node's volumes, with all volumes of its driver that pods connect to it, and names
+// those pods.
 func nextGroup(volumes []*volume, pods []*podtable.Row) (group, rest []*volume, podUIDs []string) {
 	group, rest = []*volume{volumes[0]}, slices.Clone(volumes[1:])
 	for i := 0; i < len(group); i++ {
@@ -136,12 +148,13 @@ func nextGroup(volumes []*volume, pods []*podtable.Row) (group, rest []*volume, 
 				continue
 			}
 			podUIDs = append(podUIDs, string(pod.UID))
+			joins := func(v *volume) bool { return v.driver == group[0].driver && v.usedBy(pod) }
 			for _, v := range rest {
-				if v.usedBy(pod) {
+				if joins(v) {
 					group = append(group, v)
 				}
 			}
-			rest = slices.DeleteFunc(rest, func(v *volume) bool { return v.usedBy(pod) })
+			rest = slices.DeleteFunc(rest, joins)
 		}
 	}
 	return group, rest, podUIDs

@@ -13,6 +13,7 @@ import (
 	"k8s.io/component-helpers/storage/volume"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
@@ -111,7 +112,7 @@ func (m *Manager) checkRecord(ctx context.Context, name sitebackup.Claim) error 
 // checkStorageClass reports a PVC that the provisioner ignores. The class may still appear with a node's pool.
 func (m *Manager) checkStorageClass(ctx context.Context, client kubernetes.Interface, r sitebackup.Restore, claim *corev1.PersistentVolumeClaim) error {
 	name := volume.GetPersistentVolumeClaimClass(claim)
-	problem := fmt.Sprintf("its StorageClass is missing or does not belong to %s: create it, or delete the PVC and restore it with --storage-class", disks.Driver)
+	problem := fmt.Sprintf("its StorageClass is missing or does not belong to %s or %s: create it, or delete the PVC and restore it with --storage-class", disks.Driver, cephapi.Driver)
 	if r.Phase != sitebackup.PhaseWaiting || r.Error != "" && r.Error != problem {
 		return nil
 	}
@@ -120,7 +121,7 @@ func (m *Manager) checkStorageClass(ctx context.Context, client kubernetes.Inter
 		if err != nil && !apierrors.IsNotFound(err) {
 			return err
 		}
-		if err == nil && class.Provisioner == disks.Driver {
+		if err == nil && (class.Provisioner == disks.Driver || class.Provisioner == cephapi.Driver) {
 			problem = ""
 		}
 	}

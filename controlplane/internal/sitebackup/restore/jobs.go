@@ -8,7 +8,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
@@ -23,7 +22,7 @@ const (
 )
 
 // jobTarget identifies a restore and the volume that it fills.
-type jobTarget struct{ token, node, handle string }
+type jobTarget struct{ token, driver, node, handle string }
 
 // job is one attempt to fill a volume.
 type job struct {
@@ -58,7 +57,7 @@ func (m *Manager) Find(claim *corev1.PersistentVolumeClaim) (r sitebackup.Restor
 }
 
 // Fill implements restoreclaim.Restorer.
-func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, node, handle string) bool {
+func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, driver, node, handle string) bool {
 	if !m.commands.TryLock() { // No job may start while a command changes its record. The provisioner asks again.
 		return false
 	}
@@ -69,7 +68,7 @@ func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, node, handle string)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := &job{jobTarget: jobTarget{r.Token, node, handle}, attempt: 1, ended: make(chan struct{})}
+	next := &job{jobTarget: jobTarget{r.Token, driver, node, handle}, attempt: 1, ended: make(chan struct{})}
 	switch last := m.jobs[r.Claim]; {
 	case last == nil:
 	case last.jobTarget != next.jobTarget:
@@ -116,7 +115,7 @@ func (m *Manager) run(ctx context.Context, r sitebackup.Restore, j *job) {
 	size := r.Source.Data.Bytes
 	store(sitebackup.PhaseRunning, sitebackup.Progress{TotalBytes: size}, r.Error)
 	var lastStored time.Time
-	request := sitebackup.Job{Driver: disks.Driver, Restore: &sitebackup.RestoreJob{Handle: j.handle, Block: r.Source.Block, Data: r.Source.Data}}
+	request := sitebackup.Job{Driver: j.driver, Restore: &sitebackup.RestoreJob{Handle: j.handle, Block: r.Source.Block, Data: r.Source.Data}}
 	err := m.sets.runJob(ctx, j.node, request, func(progress sitebackup.Progress) {
 		if progress.Bytes > 0 && time.Since(lastStored) >= progressInterval {
 			store(sitebackup.PhaseRunning, progress, "")

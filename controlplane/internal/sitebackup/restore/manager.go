@@ -1,7 +1,7 @@
 // Package restore fills new volumes from backup sets.
 //
 // A command stores a record for each PVC, and then creates the PVC with the record's token. The provisioner creates a
-// volume and polls the Manager, which runs a job on the volume's node.
+// volume and polls the Manager, which runs a job on the node that the provisioner names.
 //
 // Invariants:
 //   - A PVC gets data only if a record has its namespace, name and token.

@@ -113,7 +113,7 @@ func advance(d time.Duration) {
 // poll acts as the provisioner, and checks the result and the stored phase. The phase of a deleted record is empty.
 func (f *fixture) poll(handle string, complete bool, phase sitebackup.Phase) {
 	f.t.Helper()
-	got := f.Fill(f.claim, "a", handle)
+	got := f.Fill(f.claim, disks.Driver, "a", handle)
 	synctest.Wait()
 	if r, _ := f.Find(f.claim); got != complete || r.Phase != phase {
 		f.t.Fatalf("got complete=%v in phase %q, want %v in %q", got, r.Phase, complete, phase)
@@ -162,7 +162,7 @@ func TestFind_RequiresNamespaceNameAndToken(t *testing.T) {
 		} {
 			claim := f.claim.DeepCopy()
 			edit(claim)
-			f.Fill(claim, "a", "v")
+			f.Fill(claim, disks.Driver, "a", "v")
 			synctest.Wait()
 			if _, err := f.Find(claim); err == nil || f.endJob(nil) {
 				t.Errorf("a PVC with another %s was accepted", field)

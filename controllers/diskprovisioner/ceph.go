@@ -1,0 +1,145 @@
+package diskprovisioner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/component-helpers/storage/volume"
+
+	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+)
+
+// cephLocation takes the place of a node's name for the volumes and snapshots on Ceph. No Node can have this name.
+const cephLocation = "Ceph"
+
+// Ceph manages the volumes on Ceph. Its methods are like those of Nodes.
+type Ceph interface {
+	Volumes(context.Context) ([]disks.VolumeInfo, error)
+	Call(ctx context.Context, method string, request, response proto.Message) error
+}
+
+// WithCeph returns a client that also reaches the volumes on Ceph. ceph may be nil.
+func WithCeph(nodes Nodes, ceph Ceph) Nodes { return nodesAndCeph{nodes, ceph} }
+
+type nodesAndCeph struct {
+	Nodes
+	ceph Ceph
+}
+
+var errNoCeph = status.Error(codes.Unimplemented, "this control plane does not manage volumes on Ceph")
+
+func (n nodesAndCeph) Volumes(ctx context.Context, location string) ([]disks.VolumeInfo, error) {
+	switch {
+	case location != cephLocation:
+		return n.Nodes.Volumes(ctx, location)
+	case n.ceph == nil:
+		return nil, errNoCeph
+	}
+	return n.ceph.Volumes(ctx)
+}
+
+func (n nodesAndCeph) Call(ctx context.Context, location, method string, request, response proto.Message) error {
+	switch {
+	case location != cephLocation:
+		return n.Nodes.Call(ctx, location, method, request, response)
+	case n.ceph == nil:
+		return errNoCeph
+	}
+	return n.ceph.Call(ctx, method, request, response)
+}
+
+func isOwnDriver(driver string) bool { return driver == disks.Driver || driver == cephapi.Driver }
+
+// isOwnVolume reports whether this controller manages a PV.
+func isOwnVolume(v *corev1.PersistentVolume) bool {
+	return v.Spec.CSI != nil && isOwnDriver(v.Spec.CSI.Driver)
+}
+
+func isCephClass(class *storagev1.StorageClass) bool {
+	return class != nil && class.Provisioner == cephapi.Driver
+}
+
+// driverAt returns the driver of the volumes on a node or at cephLocation.
+func driverAt(location string) string {
+	if location == cephLocation {
+		return cephapi.Driver
+	}
+	return disks.Driver
+}
+
+// describeLocation returns "node NAME" or "Ceph".
+func describeLocation(location string) string {
+	if location == cephLocation {
+		return location
+	}
+	return "node " + location
+}
+
+// nodeAt returns the Node of a location. For Ceph, that is a Node that is always ready, because only a call shows its state.
+func (c *controller) nodeAt(location string) (*corev1.Node, error) {
+	if location != cephLocation {
+		return c.nodes.Get(location)
+	}
+	ready := corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionTrue}
+	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: location}, Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{ready}}}, nil
+}
+
+// affinityFor selects the nodes that can use a volume.
+func affinityFor(location string) corev1.NodeSelectorRequirement {
+	if location == cephLocation {
+		return corev1.NodeSelectorRequirement{Key: cephapi.ClientLabel, Operator: corev1.NodeSelectorOpIn, Values: []string{"true"}}
+	}
+	return corev1.NodeSelectorRequirement{Key: disks.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{location}}
+}
+
+// unsupportedAccessMode returns why a class's volumes cannot have a PVC's access modes, or "".
+func unsupportedAccessMode(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) string {
+	i := slices.IndexFunc(claim.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool {
+		return m != corev1.ReadWriteOnce && m != corev1.ReadWriteOncePod
+	})
+	switch {
+	case i < 0, isCephClass(class) && poolNameForClass(class) == cephapi.Shared:
+		return ""
+	case isCephClass(class):
+		return fmt.Sprintf("%s is not possible: only one node at a time can use a replicated volume. Request ReadWriteOnce, or use the StorageClass shared", claim.Spec.AccessModes[i])
+	}
+	return fmt.Sprintf("%s is not possible: the volume is on the disk of one host, and other hosts cannot reach it. Request ReadWriteOnce, or use a StorageClass with shared storage, such as NFS", claim.Spec.AccessModes[i])
+}
+
+// decideCephStep is the end of decideProvisionStep for a volume that needs no node.
+func decideCephStep(a claimState) provisionStep {
+	if waitsForConsumer(a.class) && a.claim.Annotations[volume.AnnSelectedNode] == "" {
+		return provisionStep{}
+	}
+	return provisionStep{action: actionCreate, node: cephLocation}
+}
+
+// reconcileCeph creates Ceph's VolumeSnapshotClass, and looks for orphans there, while a StorageClass uses it.
+func (c *controller) reconcileCeph(ctx context.Context) (time.Duration, error) {
+	if classes, err := c.classes.List(everything); err != nil || !slices.ContainsFunc(classes, isCephClass) {
+		return 0, err
+	}
+	node, _ := c.nodeAt(cephLocation)
+	err := c.scanOrphans(ctx, node)
+	if c.dynamic != nil {
+		if classErr := c.ensureSnapshotClass(ctx, cephapi.Driver, "ceph"); !apierrors.IsNotFound(classErr) { // The CRDs may be missing.
+			err = errors.Join(err, classErr, c.findOrphanSnapshots(ctx, node))
+		}
+	}
+	if err != nil {
+		return 0, runtime.Silent(err) // The status reports a Ceph cluster that does not answer.
+	}
+	return pollInterval, nil
+}

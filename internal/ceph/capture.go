@@ -1,0 +1,99 @@
+package ceph
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+)
+
+// A capture is a snapshot that a backup reads. The snapshot's name must be unique in the Ceph cluster, because the reader's
+// Attachment has it in place of a volume's name. The attachments of the volume and of its capture therefore never revoke
+// each other, and the volume can be deleted at any time.
+
+const capturePrefix = "tripod/captures/"
+
+// CaptureRecord describes a capture. It is written before the snapshot is created, and deleted after the snapshot.
+type CaptureRecord struct {
+	Format int    `json:"format"`
+	Pool   string `json:"pool"`
+	Volume string `json:"volume"`
+}
+
+// CaptureRecords returns the records of all captures by the names of their snapshots.
+func (c Client) CaptureRecords(ctx context.Context) (map[string]CaptureRecord, error) {
+	records, _, err := readRecords[CaptureRecord](ctx, c, capturePrefix, "")
+	return records, err
+}
+
+// WriteCaptureRecord writes a capture's record.
+func (c Client) WriteCaptureRecord(ctx context.Context, name string, record CaptureRecord) error {
+	record.Format = recordFormat
+	return writeRecord(ctx, c, capturePrefix+name, record)
+}
+
+// DeleteCaptureRecord deletes a capture's record if it exists.
+func (c Client) DeleteCaptureRecord(ctx context.Context, name string) error {
+	return c.ceph(ctx, "config-key", "rm", capturePrefix+name)
+}
+
+// AnyAttachment matches every attachment.
+func AnyAttachment(Attachment) bool { return true }
+
+// GrantCapture implements Volumes. The node gets a writable clone in a namespace of its own, so that it can replay a journal.
+func (p BlockPool) GrantCapture(ctx context.Context, volume string, a Attachment) (Access, error) {
+	if err := cmp.Or(a.check(), checkLocation(p.Name, volume)); err != nil {
+		return Access{}, err
+	}
+	partial, clone := p.path(a.Volume, partialPrefix+rand.Text()), p.path(a.Volume, dataImage)
+	err := p.createNamespace(ctx, a.Volume)
+	if err == nil { // Format 2 needs no protected snapshot.
+		err = p.Client.rbd(ctx, "--rbd-default-clone-format=2", "clone", imageFeatures, p.path(volume, dataImage)+"@"+a.Volume, partial)
+	}
+	if err == nil {
+		err = p.Client.rbd(ctx, "rename", partial, clone)
+	}
+	if err != nil {
+		return Access{}, fmt.Errorf("clone the snapshot of the volume %s: %w", volume, err)
+	}
+	user, err := p.Client.createUser(ctx, a, "profile rbd", "osd",
+		fmt.Sprintf("profile rbd pool=%[1]q namespace=%[2]q, profile rbd-read-only pool=%[1]q namespace=%[3]q", p.Name, a.Volume, volume))
+	return Access{Client: user, Path: clone}, err
+}
+
+// DeleteCapture implements Volumes.
+func (p BlockPool) DeleteCapture(ctx context.Context, s Snapshot) error {
+	if err := p.Revoke(ctx, s.Name, AnyAttachment); err != nil {
+		return err
+	}
+	if err := p.Delete(ctx, s.Name); err != nil {
+		return err
+	}
+	return p.DeleteSnapshot(ctx, s)
+}
+
+// GrantCapture implements Volumes. The node mounts the volume, and finds the snapshot with CapturePattern.
+func (f FileSystem) GrantCapture(ctx context.Context, volume string, a Attachment) (Access, error) {
+	if err := a.check(); err != nil {
+		return Access{}, err
+	}
+	at, err := f.Locate(ctx, volume)
+	if err != nil {
+		return Access{}, err
+	}
+	user, err := f.Client.createUser(ctx, a, "allow r fsname="+f.Name, "mds", fmt.Sprintf("allow r fsname=%s path=%q", f.Name, at.Path),
+		"osd", fmt.Sprintf("allow r pool=%q namespace=%q", at.Pool, at.Namespace))
+	return Access{Client: user, Path: at.Path}, err
+}
+
+// CapturePattern matches a capture's directory below the mount point of a FileSystem's volume. The snapshot belongs to the
+// parent of the mounted directory, so CephFS appends that parent's inode number to its name.
+func CapturePattern(name string) string { return ".snap/_" + name + "_*" }
+
+// DeleteCapture implements Volumes. It revokes first, so that a reader gets errors instead of missing files.
+func (f FileSystem) DeleteCapture(ctx context.Context, s Snapshot) error {
+	if err := f.Revoke(ctx, s.Name, AnyAttachment); err != nil {
+		return err
+	}
+	return f.DeleteSnapshot(ctx, s)
+}

@@ -1,0 +1,71 @@
+//go:build system
+
+package ceph_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/ceph"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephtest"
+)
+
+// readCapture follows the protocol of a node that backs up a volume.
+func readCapture(t *testing.T, volumes ceph.Volumes, s ceph.Snapshot) (nodeClient, ceph.Access) {
+	t.Helper()
+	a := attachment(s.Name, "node1")
+	access, err := volumes.GrantCapture(t.Context(), s.Volume, a)
+	must(t, err)
+	if _, shared := volumes.(ceph.FileSystem); !shared {
+		client, address := openImage(t, access)
+		must(t, access.Register(t.Context(), a, address))
+		return client, access
+	}
+	client, address := mountDirectory(t, access)
+	must(t, access.Register(t.Context(), a, address))
+	if client.write("forbidden") == nil {
+		t.Error("the reader of a capture has written to the volume, want an error")
+	}
+	dirs, err := filepath.Glob(filepath.Join(client.dir, ceph.CapturePattern(s.Name)))
+	if err != nil || len(dirs) != 1 {
+		t.Fatalf("got the directories %v and error %v, want one", dirs, err)
+	}
+	return snapshotReader{client, dirs[0]}, access
+}
+
+type snapshotReader struct {
+	*fuseClient
+	snapshotDir string
+}
+
+func (r snapshotReader) read() (string, error) { return (&fuseClient{dir: r.snapshotDir}).read() }
+
+func testCapture(t *testing.T, c *cephtest.Cluster, volumes ceph.Volumes, kind string) {
+	ctx, s := t.Context(), ceph.Snapshot{Volume: kind + "-captured", Name: "backup-" + kind}
+	must(t, volumes.Create(ctx, s.Volume, 16*mib, nil))
+	pod := attach(t, volumes, attachment(s.Volume, "node1"))
+	must(t, pod.write("before"))
+	must(t, volumes.CreateSnapshot(ctx, s))
+	must(t, pod.write("after"))
+	reader, access := readCapture(t, volumes, s)
+	must(t, pod.write("during"))
+	pod.close()
+
+	must(t, volumes.Revoke(ctx, s.Volume, ceph.AnyAttachment)) // The pod moves to another node.
+	wantText(t, reader, "before")
+	if pool, isBlock := volumes.(ceph.BlockPool); isBlock {
+		must(t, reader.write("replayed"))
+		if _, err := cephtest.Run(t, access.Client, "rbd", "image-meta", "set", pool.Name+"/"+s.Volume+"/data", "key", "value"); err == nil {
+			t.Error("the reader of a capture has changed the volume, want an error")
+		}
+	}
+
+	must(t, volumes.Delete(ctx, s.Volume))
+	reader.close()
+	twice(t, func() error { return volumes.DeleteCapture(ctx, s) })
+	left := c.Run(t, "rbd", "namespace", "ls", c.BlockPool.Name) + c.Run(t, "ceph", "fs", "subvolume", "ls", c.FileSystem.Name, "tripod") + c.Run(t, "ceph", "auth", "ls")
+	if strings.Contains(left, s.Volume) || strings.Contains(left, s.Name) {
+		t.Errorf("Ceph still has a namespace, subvolume or user of %s, want none", s)
+	}
+}

@@ -1,0 +1,25 @@
+package cephapi
+
+import "github.com/tripod-cluster/tripod/internal/hostapi"
+
+// The routes of a node's backup or restore job. Only the peer that has sent the job accepts them, and only for its volumes.
+var (
+	// JobSnapshotRoute takes the snapshot that a backup job then attaches.
+	JobSnapshotRoute = nodeRoute[JobSnapshotRequest, hostapi.None]("POST", "job-snapshot")
+	// JobAttachRoute gives a backup job its snapshot, or a restore job its empty volume. It works once for each volume.
+	JobAttachRoute = nodeRoute[AttachRequest, JobAccess]("POST", "job-attach")
+)
+
+// JobSnapshotRequest names a volume of a backup job.
+type JobSnapshotRequest struct {
+	Handle string `json:"handle"`
+}
+
+// JobAccess is a job's access to one volume. It must not be logged.
+type JobAccess struct {
+	Access
+	// Volume is the name in the attachment. For a backup, it is that of the snapshot.
+	Volume string `json:"volume"`
+	// FSType is empty for a raw block volume.
+	FSType string `json:"fsType,omitempty"`
+}

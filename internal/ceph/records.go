@@ -1,0 +1,169 @@
+package ceph
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	recordFormat   = 1
+	volumePrefix   = "tripod/volumes/"
+	snapshotPrefix = "tripod/snapshots/"
+	ownerKey       = "tripod/owner"
+	// usedSuffix ends the key that marks a volume as used. It is a key of its own, because another peer may set it.
+	usedSuffix = "/used"
+	// usedByRestore is the value of that key if the first use was a complete restore from a backup.
+	usedByRestore = "restored"
+)
+
+// VolumeRecord describes a volume. It is written before the volume is created, and deleted after the volume.
+type VolumeRecord struct {
+	Format int    `json:"format"`
+	Pool   string `json:"pool"`
+	Size   int64  `json:"size"`
+	// FSType is empty for a raw block volume.
+	FSType string `json:"fsType,omitempty"`
+	// Cluster is the UID of the cluster's kube-system namespace, and Claim is NAMESPACE/NAME.
+	Cluster string `json:"cluster,omitempty"`
+	Claim   string `json:"claim,omitempty"`
+	// ClonedFrom names the volume that has a snapshot for this one, until the copy is complete.
+	ClonedFrom string `json:"clonedFrom,omitempty"`
+	// Location is set for a complete volume of a FileSystem.
+	Location *Location `json:"location,omitempty"`
+	// Used means that the volume may hold data.
+	Used bool `json:"-"`
+	// Restored means that a restore from a backup has filled the volume. It implies Used.
+	Restored bool `json:"-"`
+}
+
+// SnapshotRecord describes a snapshot.
+type SnapshotRecord struct {
+	Format int       `json:"format"`
+	Pool   string    `json:"pool"`
+	Volume string    `json:"volume"`
+	Size   int64     `json:"size"`
+	Time   time.Time `json:"time"`
+}
+
+// OwnerRecord names the one Kubernetes cluster that may use a Ceph cluster. Two would release each other's attachments.
+type OwnerRecord struct {
+	Format  int    `json:"format"`
+	Cluster string `json:"cluster"`
+	// SetUpByTripod means that `controld storage enable` has created the Ceph cluster.
+	SetUpByTripod bool `json:"setUpByTripod,omitempty"`
+}
+
+func (c Client) dumpKeys(ctx context.Context, prefix string) (map[string]string, error) {
+	return query[map[string]string](ctx, c, "ceph", "config-key", "dump", prefix)
+}
+
+// readRecords returns the records whose names begin with start, and all keys that it has read.
+func readRecords[T any](ctx context.Context, c Client, prefix, start string) (records map[string]T, keys map[string]string, err error) {
+	if keys, err = c.dumpKeys(ctx, prefix+start); err != nil {
+		return nil, nil, fmt.Errorf("read %s in Ceph: %w", prefix, err)
+	}
+	records = map[string]T{}
+	for key, value := range keys {
+		if strings.HasSuffix(key, usedSuffix) {
+			continue
+		}
+		var record T
+		if err := json.Unmarshal([]byte(value), &record); err != nil {
+			return nil, nil, fmt.Errorf("the key %s in Ceph is damaged: %w: see `ceph config-key get %[1]s`", key, err)
+		}
+		records[strings.TrimPrefix(key, prefix)] = record
+	}
+	return records, keys, nil
+}
+
+func writeRecord[T any](ctx context.Context, c Client, key string, record T) error {
+	value, err := json.Marshal(record)
+	if err == nil {
+		err = c.ceph(ctx, "config-key", "set", key, string(value))
+	}
+	if err != nil {
+		return fmt.Errorf("write %s in Ceph: %w", key, err)
+	}
+	return nil
+}
+
+// VolumeRecords returns the records of the volumes whose names begin with start.
+func (c Client) VolumeRecords(ctx context.Context, start string) (map[string]VolumeRecord, error) {
+	records, keys, err := readRecords[VolumeRecord](ctx, c, volumePrefix, start)
+	for name, record := range records {
+		_, record.Used = keys[volumePrefix+name+usedSuffix]
+		record.Restored = keys[volumePrefix+name+usedSuffix] == strconv.Quote(usedByRestore)
+		records[name] = record
+	}
+	return records, err
+}
+
+// VolumeRecord returns a volume's record, or ErrNotFound.
+func (c Client) VolumeRecord(ctx context.Context, volume string) (VolumeRecord, error) {
+	records, err := c.VolumeRecords(ctx, volume)
+	record, found := records[volume]
+	if err == nil && !found {
+		err = volumeError(volume, ErrNotFound)
+	}
+	return record, err
+}
+
+// WriteVolumeRecord writes everything but Used and Restored.
+func (c Client) WriteVolumeRecord(ctx context.Context, volume string, record VolumeRecord) error {
+	if err := checkName("volume", volume); err != nil {
+		return err
+	}
+	record.Format = recordFormat
+	return writeRecord(ctx, c, volumePrefix+volume, record)
+}
+
+// MarkUsed sets Used in a volume's record.
+func (c Client) MarkUsed(ctx context.Context, volume string) error {
+	return writeRecord(ctx, c, volumePrefix+volume+usedSuffix, true)
+}
+
+// MarkRestored sets Restored and Used in a volume's record.
+func (c Client) MarkRestored(ctx context.Context, volume string) error {
+	return writeRecord(ctx, c, volumePrefix+volume+usedSuffix, usedByRestore)
+}
+
+// DeleteVolumeRecord deletes a volume's record if it exists.
+func (c Client) DeleteVolumeRecord(ctx context.Context, volume string) error {
+	if err := c.ceph(ctx, "config-key", "rm", volumePrefix+volume+usedSuffix); err != nil {
+		return err
+	}
+	return c.ceph(ctx, "config-key", "rm", volumePrefix+volume)
+}
+
+// SnapshotRecords returns the records of the snapshots whose names begin with start.
+func (c Client) SnapshotRecords(ctx context.Context, start string) (map[string]SnapshotRecord, error) {
+	records, _, err := readRecords[SnapshotRecord](ctx, c, snapshotPrefix, start)
+	return records, err
+}
+
+// WriteSnapshotRecord writes a snapshot's record.
+func (c Client) WriteSnapshotRecord(ctx context.Context, name string, record SnapshotRecord) error {
+	record.Format = recordFormat
+	return writeRecord(ctx, c, snapshotPrefix+name, record)
+}
+
+// DeleteSnapshotRecord deletes a snapshot's record if it exists.
+func (c Client) DeleteSnapshotRecord(ctx context.Context, name string) error {
+	return c.ceph(ctx, "config-key", "rm", snapshotPrefix+name)
+}
+
+// Owner returns the zero value if no Kubernetes cluster uses the Ceph cluster.
+func (c Client) Owner(ctx context.Context) (OwnerRecord, error) {
+	records, _, err := readRecords[OwnerRecord](ctx, c, ownerKey, "")
+	return records[""], err
+}
+
+// SetOwner writes the OwnerRecord.
+func (c Client) SetOwner(ctx context.Context, owner OwnerRecord) error {
+	owner.Format = recordFormat
+	return writeRecord(ctx, c, ownerKey, owner)
+}

@@ -1,0 +1,130 @@
+package ceph
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"unicode"
+)
+
+// NewKey returns a random key, in the encoding of Ceph's CryptoKey: the type AES, a creation time, the length and the secret.
+func NewKey() Key {
+	key := make([]byte, 28)
+	binary.LittleEndian.PutUint16(key, 1)
+	binary.LittleEndian.PutUint16(key[10:], 16)
+	_, _ = rand.Read(key[12:]) // It never fails.
+	return Key(base64.StdEncoding.EncodeToString(key))
+}
+
+// MetadataServerID returns the ID of a host's metadata server, which must not begin with a digit.
+func MetadataServerID(host string) string {
+	if strings.IndexFunc(host, unicode.IsDigit) == 0 {
+		return "host-" + host
+	}
+	return host
+}
+
+// capabilities has those of each kind of daemon, from Ceph's manual deployment guide.
+var capabilities = map[string][]string{
+	"mgr": {"mon", "allow profile mgr", "osd", "allow *", "mds", "allow *"},
+	"mds": {"mon", "allow profile mds", "mgr", "allow profile mds", "osd", "allow rwx", "mds", "allow *"},
+	// This is the user client.bootstrap-osd, which the monitors also create by themselves.
+	"client": {"mon", "allow profile bootstrap-osd"},
+}
+
+// KeyOf returns the key of mon., mgr.ID, mds.ID or client.bootstrap-osd, and creates it if necessary.
+func (c Client) KeyOf(ctx context.Context, entity string) (Key, error) {
+	kind, _, _ := strings.Cut(entity, ".")
+	args := append([]string{"auth", "get-or-create-key", entity}, capabilities[kind]...)
+	if kind == "mon" {
+		args[1] = "get-key"
+	}
+	out, err := c.run(ctx, "ceph", args...)
+	if err != nil {
+		return "", fmt.Errorf("get the key of %s: %w", entity, err)
+	}
+	return Key(strings.TrimSpace(out)), nil
+}
+
+// readLeaseSeconds is how long a failed OSD can delay reads and writes. It ends before its host can have been fenced.
+const readLeaseSeconds = "8"
+
+// CreatePools creates a pool for RBD and a file system unless they exist. It needs no OSDs.
+func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) error {
+	existing, err := query[[]struct{ Name string }](ctx, c, "ceph", "fs", "ls")
+	if err != nil || slices.Contains(existing, struct{ Name string }{fileSystem}) { // The file system is created last.
+		return err
+	}
+	metadata, data := fileSystem+".meta", fileSystem+".data"
+	commands := [][]string{{"config", "set", "mon", "auth_allow_insecure_global_id_reclaim", "false"}}
+	for _, pool := range []string{blockPool, metadata, data} {
+		commands = append(commands, []string{"osd", "pool", "create", pool}, []string{"osd", "pool", "set", pool, "read_lease_interval", readLeaseSeconds})
+	}
+	commands = append(commands, []string{"osd", "pool", "application", "enable", blockPool, "rbd"}, []string{"fs", "new", fileSystem, metadata, data})
+	for _, command := range commands {
+		if err := c.ceph(ctx, command...); err != nil {
+			return fmt.Errorf("run `ceph %s`: %w", strings.Join(command, " "), err)
+		}
+	}
+	return nil
+}
+
+// Contents returns the names of the cluster's pools and file systems.
+func (c Client) Contents(ctx context.Context) (pools, fileSystems []string, err error) {
+	if pools, err = query[[]string](ctx, c, "ceph", "osd", "pool", "ls"); err != nil {
+		return nil, nil, fmt.Errorf("list Ceph's pools: %w", err)
+	}
+	all, err := query[[]struct{ Name string }](ctx, c, "ceph", "fs", "ls")
+	for _, fs := range all {
+		fileSystems = append(fileSystems, fs.Name)
+	}
+	return pools, fileSystems, err
+}
+
+// RemoveMonitor removes a host's monitor, and deletes the keys of its manager and metadata server.
+func (c Client) RemoveMonitor(ctx context.Context, host string) error {
+	for _, command := range [][]string{{"auth", "rm", "mgr." + host}, {"auth", "rm", "mds." + MetadataServerID(host)}, {"mon", "remove", host}} {
+		if err := except(syscall.ENOENT, c.ceph(ctx, command...)); err != nil {
+			return fmt.Errorf("remove the monitor of %s: %w", host, err)
+		}
+	}
+	return nil
+}
+
+// SetDiskMemory sets how much memory an OSD aims to use.
+func (c Client) SetDiskMemory(ctx context.Context, id int, bytes int64) error {
+	return c.ceph(ctx, "config", "set", "osd."+strconv.Itoa(id), "osd_memory_target", strconv.FormatInt(bytes, 10))
+}
+
+// EmptyDisk makes Ceph move an OSD's data elsewhere. With a CRUSH weight of 0, the OSD's host no longer counts its size.
+func (c Client) EmptyDisk(ctx context.Context, id int) error {
+	if err := except(syscall.ENOENT, c.ceph(ctx, "osd", "crush", "reweight", "osd."+strconv.Itoa(id), "0")); err != nil {
+		return err
+	}
+	return c.ceph(ctx, "osd", "out", strconv.Itoa(id))
+}
+
+// IsDiskNeeded reports whether any data would have fewer copies without an OSD.
+func (c Client) IsDiskNeeded(ctx context.Context, id int) (bool, error) {
+	err := c.ceph(ctx, "osd", "safe-to-destroy", strconv.Itoa(id))
+	if failedWith(err, syscall.EBUSY) || failedWith(err, syscall.EAGAIN) {
+		return true, nil
+	}
+	return err != nil, err
+}
+
+// PurgeDisk removes a stopped OSD from the cluster. Ceph refuses that while it needs the OSD.
+func (c Client) PurgeDisk(ctx context.Context, id int) error {
+	for _, command := range [][]string{{"config", "rm", "osd." + strconv.Itoa(id), "osd_memory_target"}, {"osd", "down", strconv.Itoa(id)}, {"osd", "purge", strconv.Itoa(id)}} {
+		if err := c.ceph(ctx, command...); err != nil {
+			return fmt.Errorf("remove the disk %d: %w", id, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package ceph
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
+)
+
+var (
+	cephFUSE  = hosttool.Tool{Name: "ceph-fuse", Package: "ceph-fuse"}
+	systemctl = hosttool.Tool{Name: "systemctl", Package: "systemd"}
+)
+
+// fuseClient is the ceph-fuse process of an attachment, which need not exist.
+type fuseClient struct{ unit, socket string }
+
+func (s *attachments) fuseClient(a *attachment) fuseClient {
+	return fuseClient{"tripod-ceph-" + a.ID + ".scope", filepath.Join(s.dir, a.ID+".asok")}
+}
+
+// mount returns the address of the new client. At a shutdown, its scope stops after the pods and before Ceph's daemons.
+func (f fuseClient) mount(ctx context.Context, access cephapi.Access, target string) (address string, _ error) {
+	if err := cephFUSE.Find(); err != nil {
+		return "", err
+	}
+	args := append([]string{
+		"--scope", "--quiet", "--collect", "--unit=" + f.unit, "--slice=system.slice", "--description=Ceph client for " + access.Path,
+		"--property=After=network-online.target remote-fs-pre.target", "--property=Before=noded.service containerd.service", "--property=TimeoutStopSec=20", cephFUSE.Name,
+	}, access.Client().Options()...)
+	args = append(args, "--admin-socket="+f.socket, "--log-file=", "--err-to-syslog=true", "--client-fs="+access.FileSystem, "--client-mountpoint="+access.Path, target)
+	if _, err := (hosttool.Tool{Name: "systemd-run", Package: "systemd", Input: access.Key}).Run(ctx, args...); err != nil {
+		return "", fmt.Errorf("mount the volume with ceph-fuse: %w: see `controld storage`", err)
+	}
+	status, err := f.status(ctx)
+	return status.Address, err
+}
+
+type fuseStatus struct {
+	Address     string `json:"addr_str"`
+	Blocklisted bool
+}
+
+// status uses Ceph's admin socket protocol: a JSON command that ends with a NUL, and an answer that begins with its length.
+func (f fuseClient) status(ctx context.Context) (status fuseStatus, _ error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", f.socket)
+	if err != nil {
+		return status, fmt.Errorf("ask ceph-fuse: %w", err)
+	}
+	defer conn.Close()
+	var length uint32
+	_, err = io.WriteString(conn, `{"prefix": "status"}`+"\x00")
+	if err := errors.Join(err, conn.SetDeadline(time.Now().Add(10*time.Second)), binary.Read(conn, binary.BigEndian, &length)); err != nil {
+		return status, fmt.Errorf("ask ceph-fuse: %w", err)
+	}
+	return status, json.NewDecoder(io.LimitReader(conn, int64(length))).Decode(&status)
+}
+
+// runs returns true when in doubt.
+func (f fuseClient) runs(ctx context.Context) bool {
+	out, err := systemctl.Run(ctx, "show", "--property=ActiveState", "--value", f.unit)
+	state := strings.TrimSpace(out)
+	return err != nil || state != "inactive" && state != "failed"
+}
+
+// kill discards what the client has not written. The caller checks the result with runs.
+func (f fuseClient) kill(ctx context.Context) {
+	_, _ = systemctl.Run(ctx, "kill", "--signal=KILL", f.unit)
+}
+
+// isDisconnected reports whether a FUSE mount has lost its process, or the cleanup after fencing has aborted it.
+func isDisconnected(mountPoint string) bool {
+	result := make(chan error, 1)
+	go func() { result <- unix.Statfs(mountPoint, new(unix.Statfs_t)) }()
+	select {
+	case err := <-result:
+		return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED)
+	case <-time.After(time.Second):
+		return false
+	}
+}
