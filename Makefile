@@ -130,9 +130,12 @@ repo: deb ## build a signed apt repository of the packages and their dependencie
 
 # The bundle takes its version from the packages, which are not rebuilt for changes that do not affect them.
 BUNDLE_DIR := $(T)
-bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ingress,prometheus IMAGE_SOURCE=packages ARCH=arm64 FIPS=1 PGO=file SIGNING_KEY=file
-	@extra=$$($(if $(WITH),IMAGE_ARCH=$(ARCH) examples/build-packages '$(VERSION)' $(A)/examples '$(WITH)')); \
-	  BUNDLE_EXTRA=$$extra BUNDLE_RELEASES='$(RELEASE)' packaging/build-repo $(A)/deb "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
+COMMA := ,
+BUNDLED := $(sort $(subst $(COMMA), ,$(WITH)))
+APPLICATIONS := $(filter-out ceph,$(BUNDLED))
+bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ceph,ingress,prometheus IMAGE_SOURCE=packages ARCH=arm64 FIPS=1 PGO=file SIGNING_KEY=file
+	@extra=$$($(if $(APPLICATIONS),IMAGE_ARCH=$(ARCH) examples/build-packages '$(VERSION)' $(A)/examples '$(APPLICATIONS)')); \
+	  BUNDLE_CEPH=$(filter ceph,$(BUNDLED)) BUNDLE_EXTRA=$$extra BUNDLE_RELEASES='$(RELEASE)' packaging/build-repo $(A)/deb "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
 
 # Refuses an unknown release before the long build.
 check-release:
@@ -213,11 +216,16 @@ unit: deps ## all tests without a build tag; WITHOUT_RACE=1: omit the packages t
 	@$(CACHED_TEST) -p 4 $(if $(filter-out 0,$(WITHOUT_RACE)),$$(go list -e -find $(UNIT) | grep -v -x -F "$$(go list -find $(RACE))"),$(UNIT))
 
 # The race detector needs cgo, so these packages and their dependencies are compiled a second time.
-RACE := ./raftfsm ./store ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./dataplane ./dataplane/kube \
+# `make test` has only those that do not import Kubernetes' clients, which take ten minutes to compile. Shards have the rest.
+RACE := ./raftfsm ./store
+RACE_WITH_CLIENTS := ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./dataplane ./dataplane/kube \
   ./nodeagent $(addprefix ./nodeagent/,node peers probes status)
 # Race reports take their stack traces from Go's own tables, not from DWARF.
 RACE_FLAGS := -race -gcflags=all=-dwarf=false
-race: deps ## unit tests of the most concurrent packages under Go's race detector; RACE=packages
+race-clients: ## the scheduler, the node agent, the dataplane and the watch cache under the race detector
+	@$(MAKE) race RACE='$(RACE_WITH_CLIENTS)'
+
+race: deps ## unit tests of the store and Raft under Go's race detector; RACE=packages
 	@echo "compiling for the race detector"
 	@CGO_ENABLED=1 $(LESS_GC) go list $(RACE_FLAGS) -export $(RACE) >/dev/null
 	@CGO_ENABLED=1 $(CACHED_TEST) -p 2 $(RACE_FLAGS) $(RACE)
@@ -246,7 +254,7 @@ backup-destinations: deps ## back up with restic to MinIO, OpenSSH and a directo
 	@$(call suite,./internal/sitebackup/destination,15m)
 
 ceph-test: deps ## test volumes and the blocklist on a Ceph cluster on loopback, with librbd and ceph-fuse; RUN=pattern
-	@$(call suite,./internal/ceph,30m,-run '$(RUN)')
+	@$(call suite,./internal/ceph ./controlplane/internal/ceph,30m,-p 1 -run '$(RUN)')
 
 powercuts: ## check that simulated power cuts under load lose no acknowledged write; CUTS=100 SEED=n
 	@RAFTFSM_CUTS=$(CUTS) RAFTFSM_SEED=$(or $(SEED),$$SRANDOM) $(call suite,./raftfsm,60m,-run '^TestPowerCut')
@@ -392,6 +400,13 @@ autoscaling-test: repo images ## test the autoscaler and power commands on six h
 
 poweroff-test: repo images ## test controld poweroff and the power-on with simulated BMCs
 	@$(call suite,./test/internal/suites/poweroff,40m)
+
+ceph-fleet-test: repo images ## set up Ceph on three hosts, and test its volumes under failovers, an upgrade, a restore and a full cluster; RUN=steps
+	@$(call suite,./test/internal/suites/ceph,90m,-run '/($(RUN))' $(if $(RUN),,-skip /guest-))
+	@$(print_figures)
+
+ceph-guest-test: ## test the kernel's RBD and CephFS clients, and an OSD on a block device, in two virtual machines
+	@$(MAKE) ceph-fleet-test RUN='enable|guest-'
 
 fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on; RUN=pattern; SHORT=1: one cable cut
 	@$(call suite,./test/internal/suites/fencing,100m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))

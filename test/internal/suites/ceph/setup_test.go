@@ -1,0 +1,106 @@
+//go:build cluster
+
+package ceph
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
+)
+
+func enableCommand() string {
+	return fmt.Sprintf("controld storage enable %s %s %s", bed.Host(1), bed.Host(2), bed.Host(3))
+}
+
+func addDisk(t *testing.T, h testbed.Host, name string) {
+	t.Helper()
+	h.Run(t, fmt.Sprintf("chmod o+x %[1]s/..; mkdir -p %[1]s; truncate -s 5G %[1]s/%s", diskDir, name))
+	bed.Host(1).Run(t, fmt.Sprintf("controld storage disk add --memory 1Gi %s %s/%s", h, diskDir, name), "The disk is in use")
+}
+
+func testEnable(t *testing.T) {
+	operator := bed.Host(1)
+	operator.Run(t, "controld storage; ! kubectl get csinodes -o yaml | grep ceph", "has no Ceph")
+	operator.ExpectFailure(t, enableCommand(), "nothing was changed", "of memory that no pod has requested")
+	operator.Run(t, "! command -v ceph")
+	for _, h := range bed.Hosts() {
+		h.Run(t, `sed -i 's/memory: 2Gi/memory: 7Gi/' /etc/noded/noded.yaml; systemctl restart noded`)
+		operator.AwaitEqual(t, "kubectl get node -o jsonpath={.status.capacity.memory} "+h.Name(), "7Gi")
+	}
+	t.Log(operator.Run(t, enableCommand()))
+	operator.Run(t, "ceph config set mon mon_data_avail_warn 1") // The hosts share this machine's disk.
+	operator.ExpectFailure(t, "controld storage", "volumes on Ceph wait")
+
+	bed.Host(2).Run(t, "truncate -s 5G /root/used /root/raw; mkfs.ext4 -q -L photos /root/used; echo data | dd of=/root/raw conv=notrunc status=none")
+	add := "controld storage disk add --memory 1Gi " + bed.Host(2).Name()
+	operator.ExpectFailure(t, add+" /root/used", "ext4 with the label photos")
+	operator.ExpectFailure(t, add+" /root/raw", "data without a known signature")
+	operator.ExpectFailure(t, add+" /dev/missing", "there is no disk")
+	bed.Host(2).Run(t, "wipefs /root/used; rm /root/used /root/raw", "photos")
+	for _, h := range bed.Hosts() {
+		addDisk(t, h, "first")
+	}
+	operator.ExpectFailure(t, add+" "+diskDir+"/first", "ceph_bluestore")
+	operator.Run(t, enableCommand()) // A repeated command changes nothing.
+	awaitCephHealthy(t)
+	t.Log(operator.Run(t, "controld storage"))
+	operator.Run(t, "kubectl get storageclasses", "local (default)", "replicated", "shared")
+	for _, h := range bed.Hosts() {
+		testbed.Await(t, "the reservation of "+h.Name(), func() error {
+			node, err := bed.Client(t).CoreV1().Nodes().Get(t.Context(), h.Name(), getOptions)
+			if err == nil && node.Status.Allocatable.Memory().Value() > 3<<30 {
+				err = fmt.Errorf("got %v of allocatable memory, want at most 3Gi of 7Gi", node.Status.Allocatable.Memory())
+			}
+			return err
+		})
+	}
+	bed.AwaitHealthy(t)
+}
+
+// diskOn returns the ID of a host's only disk.
+func diskOn(t *testing.T, h testbed.Host) string {
+	t.Helper()
+	return strings.TrimPrefix(h.Run(t, "ls /var/lib/ceph/osd"), "ceph-")
+}
+
+func testReplaceDisk(t *testing.T) {
+	operator, h := bed.Host(1), bed.Host(3)
+	w := newWitness(t, "disk", operator)
+	failed := diskOn(t, h)
+	operator.ExpectFailure(t, "controld storage disk remove "+failed, "add the new disk first")
+	h.Run(t, "systemctl stop ceph-osd@"+failed+"; : >"+diskDir+"/first")
+	operator.Await(t, "! controld status", "OSD_DOWN")
+	operator.ExpectFailure(t, "controld upgrade --system --check", "too few current copies")
+	addDisk(t, h, "second")
+	t.Log(operator.Run(t, "controld storage disk remove "+failed))
+	awaitCephHealthy(t)
+	// Without another disk, every read and write needs the new one.
+	bed.Host(2).Run(t, "systemctl stop ceph-osd.target")
+	w.check(t, bed.Host(2))
+	bed.Host(2).Run(t, "systemctl start ceph-osd.target")
+	w.remove(t)
+	awaitCephHealthy(t)
+}
+
+// testReconnect also shows that a user with the manual's capabilities is enough.
+func testReconnect(t *testing.T) {
+	operator := bed.Host(1)
+	w := newWitness(t, "reconnect", operator)
+	operator.ExpectFailure(t, "controld storage disconnect", "delete the PVCs and PVs")
+	operator.Run(t, `ceph auth get-or-create client.tripod mon 'allow *' mgr 'allow rw' osd 'profile rbd pool=replicated' -o /root/keyring`)
+	connect := "controld storage connect --keyring /root/keyring --pool replicated " + bed.Host(2).Addr()
+	operator.ExpectFailure(t, connect+" --file-system other", "there is no file system")
+	operator.ExpectFailure(t, connect, "delete the PVCs and PVs")
+	operator.Run(t, connect+" --file-system shared")
+	w.check(t, bed.Host(2))
+	w.remove(t)
+	remove(t, "statefulset/db", "pvc/db")
+	operator.Await(t, "controld storage disconnect")
+	operator.Run(t, "! kubectl get storageclasses | grep ceph; controld storage", "has no Ceph")
+	operator.ExpectFailure(t, enableCommand(), "use that cluster with `controld storage connect`")
+	operator.Run(t, connect+" --file-system shared")
+	newWitness(t, "reconnect", operator).remove(t)
+	checkBlockVolumeLifecycle(t)
+}
