@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestSubmit_CephRefusesOnlyAPlannedMove(t *testing.T) {
@@ -28,6 +30,9 @@ func TestSubmit_CephRefusesOnlyAPlannedMove(t *testing.T) {
 	if moves := s.peers[0].State.get().History.Moves; len(moves) > 0 {
 		t.Errorf("got the moves %v after a refusal, want none", moves)
 	}
+	prerequisite.Programs(t, "ip")
+	t.Cleanup(func() { must(t, exec.Command("ip", "link", "delete", "site0").Run()) })
+	must(t, exec.Command("sh", "-ec", "ip link add site0 up type veth peer site1; ip link set site1 up; ip address add 198.51.100.11/24 dev site0").Run())
 	s.move(newNet, s.peers...)
 	status, err := submit()
 	if err != nil || !strings.Contains(fmt.Sprint(status.Notes), "controld storage connect") {

@@ -19,7 +19,8 @@ var bed *testbed.Testbed
 
 // buildBundle replaces the hosts' repository with a bundle that has Ceph. The virtual machines run Debian 13.
 func buildBundle(b *testbed.Testbed) error {
-	return b.Stream(context.Background(), `rm "$TRIPOD_STATE/repo"; BUNDLE_CEPH=1 BUNDLE_RELEASES=$FLEET_RELEASE,trixie packaging/build-repo .tripod/deb "$TRIPOD_STATE/repo"`)
+	return b.Stream(context.Background(), `rm "$TRIPOD_STATE/repo"; . /etc/os-release
+BUNDLE_CEPH=1 BUNDLE_RELEASES=${FLEET_RELEASE:-$VERSION_CODENAME},trixie packaging/build-repo .tripod/deb "$TRIPOD_STATE/repo"`)
 }
 
 func TestCeph(t *testing.T) {
