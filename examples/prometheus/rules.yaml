@@ -277,6 +277,34 @@ groups:
     annotations:
       summary: "The cluster's CAs expire soon."
       description: "Rotate the CAs. `controld certificates` shows their expiry dates. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCephClientProblem
+    expr: max by (code, node) (tripod_health_warnings{code="ceph-client-problem"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A host cannot use volumes on Ceph."
+      description: "Install ceph-common and ceph-fuse on the host, or delete the pods of a volume whose client has ended. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCephFillingUp
+    expr: max by (code, node) (tripod_health_warnings{code="ceph-filling-up"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Ceph is running out of space."
+      description: "Delete volumes or snapshots, or run `controld storage disk add` for each host. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCephUnavailable
+    expr: max by (code, node) (tripod_health_warnings{code="ceph-unavailable"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "Volumes on Ceph are waiting."
+      description: "Start the hosts and disks that are down, or add disks if Ceph is full. See `controld storage` and `ceph health detail`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCephUnhealthy
+    expr: max by (code, node) (tripod_health_warnings{code="ceph-unhealthy"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Ceph reports a problem."
+      description: "See `controld storage` and `ceph health detail`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodClusterDNSFailing
     expr: max by (code, node) (tripod_health_warnings{code="cluster-dns-failing"}) > 0
     for: 5m

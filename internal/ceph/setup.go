@@ -52,8 +52,9 @@ func (c Client) KeyOf(ctx context.Context, entity string) (Key, error) {
 	return Key(strings.TrimSpace(out)), nil
 }
 
-// readLeaseSeconds is how long a failed OSD can delay reads and writes. It ends before its host can have been fenced.
-const readLeaseSeconds = "8"
+// readLeaseRatio is the share of osd_heartbeat_grace (20 s) for which a failed OSD can delay reads and writes. That time ends
+// before the OSD's host can have been fenced.
+const readLeaseRatio = "0.4"
 
 // CreatePools creates a pool for RBD and a file system unless they exist. It needs no OSDs.
 func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) error {
@@ -62,9 +63,12 @@ func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) e
 		return err
 	}
 	metadata, data := fileSystem+".meta", fileSystem+".data"
-	commands := [][]string{{"config", "set", "mon", "auth_allow_insecure_global_id_reclaim", "false"}}
+	commands := [][]string{
+		{"config", "set", "mon", "auth_allow_insecure_global_id_reclaim", "false"},
+		{"config", "set", "osd", "osd_pool_default_read_lease_ratio", readLeaseRatio},
+	}
 	for _, pool := range []string{blockPool, metadata, data} {
-		commands = append(commands, []string{"osd", "pool", "create", pool}, []string{"osd", "pool", "set", pool, "read_lease_interval", readLeaseSeconds})
+		commands = append(commands, []string{"osd", "pool", "create", pool})
 	}
 	commands = append(commands, []string{"osd", "pool", "application", "enable", blockPool, "rbd"}, []string{"fs", "new", fileSystem, metadata, data})
 	for _, command := range commands {
