@@ -1,8 +1,14 @@
 package upkeep
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 func TestCheckKeepsCephRelease_RefusesOnlyAnotherMajorVersionOfADaemon(t *testing.T) {
+	used, unused := t.TempDir(), t.TempDir()
+	must(t, os.MkdirAll(used+"/var/lib/ceph/osd/ceph-0", 0o755))
+	must(t, os.MkdirAll(unused+"/var/lib/ceph/osd", 0o755))
 	for _, c := range []struct {
 		name, from, to string
 		wantRefused    bool
@@ -13,7 +19,8 @@ func TestCheckKeepsCephRelease_RefusesOnlyAnotherMajorVersionOfADaemon(t *testin
 		{"ceph-common", "16.2.15", "18.2.7", false},
 	} {
 		change := packageChange{Before: Versions{c.name: c.from}, To: Versions{c.name: c.to}}
-		if err := change.checkKeepsCephRelease(); (err != nil) != c.wantRefused {
+		must(t, change.checkKeepsCephRelease(unused))
+		if err := change.checkKeepsCephRelease(used); (err != nil) != c.wantRefused {
 			t.Errorf("%+v: got %v", c, err)
 		}
 	}

@@ -154,7 +154,7 @@ func (a Agent) planAndDownload(task Task) (*packageChange, error) {
 	}
 	c, err := a.dryRunAptGet(installArgs(want)...)
 	if err == nil {
-		err = c.checkKeepsCephRelease()
+		err = c.checkKeepsCephRelease(a.Root)
 	}
 	if err != nil {
 		return nil, err

@@ -84,6 +84,8 @@ type provisionAttempt struct {
 	filling *csi.Volume
 	// fillingNode is the node that fills it.
 	fillingNode string
+	// fillFailed is true while the restore waits after a failed job.
+	fillFailed bool
 }
 
 // New builds the controller. It calls the nodes' disk drivers through nodes, and reads and writes snapshot objects

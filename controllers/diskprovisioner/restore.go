@@ -1,7 +1,10 @@
 package diskprovisioner
 
 import (
+	"cmp"
+	"crypto/rand"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -33,7 +36,9 @@ func (c *controller) fill(key string, a claimState, location string, created *cs
 	attempt := c.attemptsByClaim[key]
 	node := location
 	if location == cephLocation {
-		node = c.nodeToFillCeph(a.selectedNode, attempt.fillingNode, created.GetVolumeId())
+		failed := a.restore.Phase == sitebackup.PhaseWaiting && a.restore.Error != ""
+		node = c.nodeToFillCeph(a.selectedNode, attempt.fillingNode, failed && !attempt.fillFailed)
+		attempt.fillFailed = failed
 	}
 	isNew := attempt.fillingNode != node
 	attempt.filling, attempt.fillingNode = created, node
@@ -53,16 +58,21 @@ func (c *controller) fill(key string, a claimState, location string, created *cs
 }
 
 // nodeToFillCeph returns the node that fills a volume on Ceph, or "". It prefers the PVC's selected node, which may be nil, and
-// then the current one, because another node starts from the beginning.
-func (c *controller) nodeToFillCeph(selected *corev1.Node, current, handle string) string {
+// then the current one, because another node starts from the beginning. After a failed job, it prefers another node to the
+// current one, which may lack a kernel module.
+func (c *controller) nodeToFillCeph(selected *corev1.Node, current string, justFailed bool) string {
 	currentNode, _ := c.nodes.Get(current) // It is nil if there is none.
+	if justFailed {
+		currentNode = nil
+	}
 	for _, node := range []*corev1.Node{selected, currentNode} {
 		if node != nil && cephnode.HasClient(node) && kubenode.IsReady(node) {
 			return node.Name
 		}
 	}
 	nodes, _ := c.nodes.List(everything) // Listing a cache cannot fail.
-	return cephnode.PickClient(nodes, handle)
+	others := slices.DeleteFunc(slices.Clone(nodes), func(node *corev1.Node) bool { return node.Name == current })
+	return cmp.Or(cephnode.PickClient(others, rand.Text()), cephnode.PickClient(nodes, current))
 }
 
 // volumeBeingFilled returns the volume of the PVC's current attempt, or nil if the node has not created it yet.

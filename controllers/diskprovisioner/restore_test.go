@@ -18,13 +18,15 @@ type fakeRestorer struct {
 	complete bool
 	// driver and node are those of the last call of Fill.
 	driver, node string
+	// failure is the error of the last job.
+	failure string
 }
 
-func (*fakeRestorer) Find(claim *corev1.PersistentVolumeClaim) (sitebackup.Restore, error) {
+func (r *fakeRestorer) Find(claim *corev1.PersistentVolumeClaim) (sitebackup.Restore, error) {
 	if restoreclaim.Token(claim) != "token" {
 		return sitebackup.Restore{}, errors.New("no restore was started")
 	}
-	return sitebackup.Restore{Set: "one"}, nil
+	return sitebackup.Restore{Set: "one", Phase: sitebackup.PhaseWaiting, Error: r.failure}, nil
 }
 
 func (r *fakeRestorer) Fill(_ *corev1.PersistentVolumeClaim, driver, node, _ string) bool {
@@ -115,6 +117,10 @@ func TestRestore_ReadyClientFillsVolumeOnCeph(t *testing.T) {
 	wantNode("after another has joined", "b")
 	addClient("b", corev1.ConditionUnknown)
 	wantNode("after the first has failed", "c")
+	addClient("b", corev1.ConditionTrue)
+	f.restorer.failure = "no kernel module"
+	wantNode("after a failed job", "b")
+	wantNode("until the next job has failed", "b")
 	addClient("a", corev1.ConditionTrue)
 	wantNode("when the selected node has the client", "a")
 	f.restorer.complete = true

@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -51,6 +52,13 @@ func (s Observation) nodeOn(h Host) string {
 	return h.Name
 }
 
+// cephRefusals lets a rollback proceed without an answer, because the upgrade may have broken Ceph.
+func (k *Coordinator) cephRefusals(ctx context.Context, p Plan, nodes []string) map[string]error {
+	refusals := k.Ceph.Refusals(ctx, nodes)
+	maps.DeleteFunc(refusals, func(_ string, err error) bool { return p.Back && errors.Is(err, operation.ErrNoCephAnswer) })
+	return refusals
+}
+
 // askCeph returns the answer for the current host.
 func (k *Coordinator) askCeph(ctx context.Context, p Plan, s Observation, members []Member, t *stageState) cephAnswer {
 	h, ok := p.Current()
@@ -65,7 +73,7 @@ func (k *Coordinator) askCeph(ctx context.Context, p Plan, s Observation, member
 		return answer
 	}
 	if time.Since(t.cephAskedAt) >= cephQueryInterval {
-		t.cephRefusal = k.Ceph.Refusals(ctx, []string{node})[node]
+		t.cephRefusal = k.cephRefusals(ctx, p, []string{node})[node]
 		t.cephAskedAt = time.Now()
 	}
 	answer.refusal = t.cephRefusal
@@ -79,7 +87,7 @@ func (p Plan) cephWaits(s Observation) []string {
 	case s.ceph.host != h.String(): // The plan has just moved on to this host.
 		return []string{fmt.Sprintf("%s waits for Ceph's answer", h)}
 	case s.ceph.refusal != nil:
-		return []string{fmt.Sprintf("%v: %s waits until Ceph has recovered (see `controld storage`)", s.ceph.refusal, h)}
+		return []string{fmt.Sprintf("%v: %s waits until Ceph has recovered (see `controld storage`), or until you --skip its node", s.ceph.refusal, h)}
 	}
 	return nil
 }
@@ -103,9 +111,9 @@ func (k *Coordinator) checkCeph(ctx context.Context, p Plan, s Observation) (pro
 			nodes[s.nodeOn(h)] = true
 		}
 	}
-	refusals := k.Ceph.Refusals(ctx, slices.Collect(maps.Keys(nodes)))
+	refusals := k.cephRefusals(ctx, p, slices.Collect(maps.Keys(nodes)))
 	for _, node := range slices.Sorted(maps.Keys(refusals)) {
-		problems = append(problems, health.CheckHosts.Fail(refusals[node].Error(), "see `controld storage`, and try again when Ceph has recovered"))
+		problems = append(problems, health.CheckHosts.Fail(refusals[node].Error(), "see `controld storage`, and try again when Ceph has recovered; if Ceph has no redundancy, --skip the node and upgrade it by hand"))
 	}
 	return problems
 }

@@ -50,8 +50,8 @@ func (c *fakeClusterWithDatabase) changePlan(change func(*Plan)) {
 
 func TestPreflight_ReportsCephsRefusal(t *testing.T) {
 	c, _ := newFakeClusterWithCeph(t, Plan{Stage: Preflight})
-	if got := c.runSteps(1); got.Open() || !strings.Contains(fmt.Sprint(got.Stopped), errTooFewCopies.Error()) {
-		t.Errorf("got %+v, want a failed check with Ceph's reason", got)
+	if got := c.runSteps(1); got.Open() || !strings.Contains(fmt.Sprint(got.Stopped), errTooFewCopies.Error()) || !strings.Contains(fmt.Sprint(got.Stopped), "--skip") {
+		t.Errorf("got %+v, want a failed check with Ceph's reason and --skip", got)
 	}
 }
 
@@ -146,6 +146,23 @@ func TestRollback_RefusesReleaseWithoutCephWhileConnected(t *testing.T) {
 		})
 		if _, err := c.coordinator.Command(t.Context(), "back", nil); (err != nil) != wantRefused || strings.Contains(fmt.Sprint(err), "does not support Ceph") != wantRefused {
 			t.Errorf("rollback to %s: got %v, want refused=%t", from, err, wantRefused)
+		}
+	}
+}
+
+func TestRollback_ProceedsIfCephDoesNotAnswer(t *testing.T) {
+	for _, tc := range []struct {
+		back     bool
+		refusal  error
+		wantHeld bool
+	}{{true, operation.ErrNoCephAnswer, false}, {true, errTooFewCopies, true}, {false, operation.ErrNoCephAnswer, true}} {
+		c, ceph := newFakeClusterWithCeph(t, Plan{Stage: Install, Held: true})
+		ceph.refusal = tc.refusal
+		c.changePlan(func(p *Plan) {
+			p.Request, p.Back, p.Hosts = Request{System: true}, tc.back, []Host{{Role: Node, Name: "worker"}}
+		})
+		if got := c.runSteps(2); (got.OrderFor(Node, "worker") == nil) != tc.wantHeld {
+			t.Errorf("%+v: got %+v", tc, got)
 		}
 	}
 }

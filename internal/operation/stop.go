@@ -33,6 +33,9 @@ const (
 // and the intervals of its heartbeats and reports.
 const CephDetectionTime = 35 * time.Second
 
+// ErrNoCephAnswer means that a call to Ceph has timed out or failed, as opposed to a refusal by Ceph.
+var ErrNoCephAnswer = errors.New("there is no answer from Ceph")
+
 // MayStop returns nil if the named host may stop, and otherwise the reason. The host's own health does not count, and it
 // need not be among the peers.
 func MayStop(host string, how Stop, peers []Peer) error {

@@ -64,7 +64,7 @@ var Table = []Rule{
 		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, PeerPower, MinorUpgrade}, WithoutQuorum: true, IgnoresUnreadable: true,
 	},
 	{
-		Kind: PeerPower, Title: "a power-off or power cycle of a peer", Details: "controld status",
+		Kind: PeerPower, Title: "a power-off or power cycle of a peer or Ceph host", Details: "controld status",
 		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, Readdress, MinorUpgrade},
 	},
 	{

@@ -23,7 +23,7 @@ type Ceph interface {
 
 func (h *Hosts) checkCeph(ctx context.Context, node *corev1.Node, request *machine.Request) error {
 	switch {
-	case h.Ceph == nil || !h.Ceph.RunsDaemons(node.Name):
+	case !h.RunsCeph(node.Name):
 		return nil
 	case request.Requester != machine.ByOperator:
 		return fmt.Errorf("%s has Ceph daemons, and such hosts are never switched off automatically", node.Name)

@@ -17,10 +17,14 @@ type shutdown struct {
 	request *machine.Request
 }
 
-func (h *Hosts) peerShutdowns(ctx context.Context) (found []shutdown, _ error) {
+// RunsCeph reports whether a node's host has Ceph daemons.
+func (h *Hosts) RunsCeph(node string) bool { return h.Ceph != nil && h.Ceph.RunsDaemons(node) }
+
+// shutdowns returns those of the peers and, if withCeph is set, of the hosts with Ceph daemons.
+func (h *Hosts) shutdowns(ctx context.Context, withCeph bool) (found []shutdown, _ error) {
 	peers := h.Peers()
 	for _, node := range h.Nodes() {
-		if !IsPeer(node, peers) {
+		if !IsPeer(node, peers) && (!withCeph || !h.RunsCeph(node.Name)) {
 			continue
 		}
 		m, err := h.Machines.Get(ctx, node.Name)
@@ -40,9 +44,9 @@ func (h *Hosts) peerShutdowns(ctx context.Context) (found []shutdown, _ error) {
 // step names the boot that ends, because a later request can take over a shutdown in progress.
 func (s shutdown) step() string { return s.node.Name + " " + s.request.BootID }
 
-// Unfinished describes the requests that switch off a peer's host. It needs a quorum.
+// Unfinished describes the requests that switch off a host with a peer or with Ceph daemons. It needs a quorum.
 func (h *Hosts) Unfinished(ctx context.Context) (found []operation.Status, _ error) {
-	shutdowns, err := h.peerShutdowns(ctx)
+	shutdowns, err := h.shutdowns(ctx, true)
 	for _, s := range shutdowns {
 		status := operation.Status{
 			Kind: operation.PeerPower, State: operation.Running, Steps: []string{s.step()},

@@ -81,7 +81,7 @@ func (h *Hosts) Check(ctx context.Context, m *machine.Machine, node *corev1.Node
 
 // checkQuorum counts a peer that is about to be switched off as down.
 func (h *Hosts) checkQuorum(ctx context.Context, node *corev1.Node) error {
-	requests, err := h.peerShutdowns(ctx)
+	requests, err := h.shutdowns(ctx, false)
 	if err != nil {
 		return fmt.Errorf("check the quorum: %w", err)
 	}

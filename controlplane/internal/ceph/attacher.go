@@ -1,9 +1,11 @@
 package ceph
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 )
@@ -38,6 +41,8 @@ type attacher struct {
 	kube    kubernetes.Interface
 	factory informers.SharedInformerFactory
 	queue   workqueue.TypedRateLimitingInterface[attacherTask]
+	// orphans has the attachments whose Node was missing at the last refresh.
+	orphans map[ceph.Attachment]bool
 }
 
 // lead runs the attacher once the cluster has a connection.
@@ -55,7 +60,7 @@ func (m *Manager) lead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a := attacher{m, kube, m.API.Informers(), workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[attacherTask](200*time.Millisecond, 10*time.Second))}
+	a := attacher{m, kube, m.API.Informers(), workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[attacherTask](200*time.Millisecond, 10*time.Second)), map[ceph.Attachment]bool{}}
 	return a.run(ctx)
 }
 
@@ -112,7 +117,9 @@ func (a attacher) runNext(term context.Context) bool {
 	case task == attacherTask{}:
 		a.queue.AddAfter(task, refreshInterval)
 		if err == nil && c.MonitorKey == "" {
-			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx), a.removeOldCaptures(ctx, c)) // The status reports a Ceph cluster that does not answer.
+			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx)) // The status reports a Ceph cluster that does not answer.
+			a.cleanUp(term, c, "cannot revoke the Ceph attachments of deleted nodes", a.revokeOrphans)
+			a.cleanUp(term, c, "cannot remove the Ceph snapshots of earlier backups", a.removeOldCaptures)
 		}
 		return true
 	case errors.Is(err, errNotConnected) && task.node != "":
@@ -132,6 +139,60 @@ func (a attacher) runNext(term context.Context) bool {
 	}
 	a.queue.AddRateLimited(task)
 	return true
+}
+
+// cleanUp runs a step of the refresh with its own timeout. The next refresh repeats it.
+func (a attacher) cleanUp(term context.Context, c connection, failure string, step func(context.Context, connection) error) {
+	ctx, cancel := context.WithTimeout(term, attacherTimeout)
+	defer cancel()
+	if err := step(ctx, c); err != nil && term.Err() == nil {
+		a.Log.Warn(failure, "err", err)
+	}
+}
+
+// revokeOrphans revokes the attachments whose Node is missing in two consecutive refreshes. A site restore leaves such
+// attachments, which have no VolumeAttachment either.
+func (a attacher) revokeOrphans(ctx context.Context, c connection) error {
+	earlier := maps.Clone(a.orphans)
+	clear(a.orphans)
+	all, err := c.client().Attachments(ctx)
+	if err != nil {
+		return err
+	}
+	missing, volumes := map[string]bool{}, map[string]bool{}
+	for attachment, revoked := range all {
+		if _, known := missing[attachment.Node]; !known && !revoked {
+			_, err := a.kube.CoreV1().Nodes().Get(ctx, attachment.Node, metav1.GetOptions{})
+			if missing[attachment.Node] = apierrors.IsNotFound(err); err != nil && !missing[attachment.Node] {
+				return err
+			}
+		}
+		if missing[attachment.Node] && !revoked {
+			if a.orphans[attachment] = true; earlier[attachment] {
+				volumes[attachment.Volume] = true
+			}
+		}
+	}
+	if len(volumes) == 0 {
+		return nil
+	}
+	// After a takeover, the attachments belong to the nodes of another cluster.
+	owner, ownerErr := c.client().Owner(ctx)
+	cluster, clusterErr := clusterIDOf(ctx, a.kube)
+	records, recordsErr := c.client().VolumeRecords(ctx, "")
+	if err := cmp.Or(ownerErr, clusterErr, recordsErr); err != nil || owner.Cluster != cluster {
+		return err
+	}
+	for volume := range volumes {
+		if record, found := records[volume]; found { // removeOldCaptures revokes the attachments of captures.
+			pool, revokeErr := c.pool(record.Pool)
+			if revokeErr == nil { // A new node may have taken the name, so this must not match by node.
+				revokeErr = pool.Revoke(ctx, volume, func(other ceph.Attachment) bool { return earlier[other] && a.orphans[other] })
+			}
+			err = errors.Join(err, revokeErr)
+		}
+	}
+	return err
 }
 
 // reportDead does not shut a fenced node out of all volumes, because its exempt pods may still use theirs.

@@ -35,6 +35,8 @@ type jobVolume struct {
 	// mu is held during a request of the node, so that the cleanup comes after it.
 	mu         sync.Mutex
 	attachment ceph.Attachment
+	// snapshotFailed means that Ceph may still create the snapshot after the job has ended.
+	snapshotFailed bool
 }
 
 // jobVolumes has the volumes of the jobs that this peer has sent. A job ends with its leader, so they are not stored.
@@ -155,7 +157,7 @@ func (m *Manager) newJobVolume(ctx context.Context, node, handle string) (*jobVo
 		return nil, err
 	}
 	if v.record, err = v.connection.client().VolumeRecord(ctx, name); err != nil {
-		return nil, fmt.Errorf("%w: see `controld storage`", err)
+		return nil, fmt.Errorf("%w: see `controld storage`", markNoAnswer(err))
 	}
 	if v.record.Pool != pool {
 		return nil, fmt.Errorf("the volume %s is in the pool %s, not in %s: correct its PV", name, v.record.Pool, pool)
@@ -173,9 +175,12 @@ func (m *Manager) endJob(v *jobVolume) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), jobCleanupTimeout)
 	defer cancel()
 	var err error
-	if v.capture != "" {
-		err = v.connection.deleteCapture(ctx, v.record.Pool, ceph.Snapshot{Volume: v.name, Name: v.capture})
-	} else if v.attachment.ID != "" {
+	switch snapshot := (ceph.Snapshot{Volume: v.name, Name: v.capture}); {
+	case v.snapshotFailed: // The record stays for removeOldCaptures.
+		err = v.volumes.DeleteCapture(ctx, snapshot)
+	case v.capture != "":
+		err = v.connection.deleteCapture(ctx, v.record.Pool, snapshot)
+	case v.attachment.ID != "":
 		err = v.volumes.Revoke(ctx, v.name, v.attachment.Is)
 	}
 	if err != nil {
@@ -210,7 +215,9 @@ func (m *Manager) snapshotForJob(ctx context.Context, request cephapi.JobSnapsho
 		if v.capture == "" {
 			return fmt.Errorf("the volume %s is being restored, not backed up", v.name)
 		}
-		return v.volumes.CreateSnapshot(v.ctx, ceph.Snapshot{Volume: v.name, Name: v.capture})
+		err := v.volumes.CreateSnapshot(v.ctx, ceph.Snapshot{Volume: v.name, Name: v.capture})
+		v.snapshotFailed = v.snapshotFailed || err != nil
+		return err
 	})
 }
 

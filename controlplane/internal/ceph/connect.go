@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
@@ -29,6 +30,10 @@ func (m *Manager) clusterID(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return clusterIDOf(ctx, kube)
+}
+
+func clusterIDOf(ctx context.Context, kube kubernetes.Interface) (string, error) {
 	namespace, err := kube.CoreV1().Namespaces().Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{})
 	if err != nil {
 		return "", err

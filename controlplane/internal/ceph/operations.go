@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -110,7 +111,15 @@ func (c connection) mayStop(ctx context.Context, node string) error {
 	defer cancel()
 	err := c.client().MayStop(ctx, cephapi.HostOf(node))
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("it is not known whether Ceph needs %s, because Ceph does not answer", node)
+		return fmt.Errorf("it is not known whether Ceph needs %s, because %w", node, operation.ErrNoCephAnswer)
+	}
+	return markNoAnswer(err)
+}
+
+// markNoAnswer adds operation.ErrNoCephAnswer to the error of a query whose program has failed.
+func markNoAnswer(err error) error {
+	if hosttool.Code(err) > 0 {
+		return fmt.Errorf("%w: %w", operation.ErrNoCephAnswer, err)
 	}
 	return err
 }

@@ -17,13 +17,21 @@ const NoClient = "no ready node has Ceph's client: start a node with the label "
 // HasClient reports whether a node serves the driver.
 func HasClient(node *corev1.Node) bool { return node.Labels[cephapi.ClientLabel] == "true" }
 
-// PickClient returns the name of a ready node that has the client, or "". It spreads different keys over those nodes.
+// PickClient returns the name of a ready node that has the client, or "". It spreads different keys over those nodes,
+// and takes a cordoned node only if there is no other.
 func PickClient(nodes []*corev1.Node, key string) string {
-	var names []string
+	var names, cordoned []string
 	for _, node := range nodes {
-		if HasClient(node) && kubenode.IsReady(node) {
+		switch {
+		case !HasClient(node) || !kubenode.IsReady(node):
+		case node.Spec.Unschedulable:
+			cordoned = append(cordoned, node.Name)
+		default:
 			names = append(names, node.Name)
 		}
+	}
+	if len(names) == 0 {
+		names = cordoned
 	}
 	if len(names) == 0 {
 		return ""

@@ -101,7 +101,7 @@ func (d backupDriver) takeSnapshots(ctx context.Context, request sitebackup.Capt
 func (d backupDriver) flushPodVolumes(ctx context.Context, volumes []sitebackup.CaptureVolume) error {
 	all, err := d.list()
 	for _, a := range all {
-		if a.Ready && slices.ContainsFunc(volumes, func(v sitebackup.CaptureVolume) bool { return v.Handle == a.Pool+"/"+a.Volume }) {
+		if a.Ready && !a.Closing && slices.ContainsFunc(volumes, func(v sitebackup.CaptureVolume) bool { return v.Handle == a.Pool+"/"+a.Volume }) {
 			if err := a.flush(ctx); err != nil {
 				return fmt.Errorf("flush the volume %s: %w", a.Volume, err)
 			}

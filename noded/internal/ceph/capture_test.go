@@ -47,3 +47,16 @@ func TestCapture_FailsAtTheFreezeTimeout(t *testing.T) {
 		t.Errorf("got %v, want an error that names backupFreezeTimeout", err)
 	}
 }
+
+func TestFlushPodVolumes_SkipsAClosingAttachment(t *testing.T) {
+	t.Setenv("PATH", t.TempDir()) // Without the program sync, every flush fails.
+	d := backupDriver{attachments: &attachments{dir: t.TempDir()}}
+	for _, closing := range []bool{false, true} {
+		if err := d.save(&attachment{ID: "one", Pool: cephapi.Shared, Volume: "a", Target: "/proc", Ready: true, Closing: closing}); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.flushPodVolumes(t.Context(), []sitebackup.CaptureVolume{{Handle: "shared/a"}}); (err == nil) != closing {
+			t.Errorf("closing=%t: got %v, want a flush only of an open attachment", closing, err)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/sitebackup/access"
@@ -29,6 +30,8 @@ type backupRun struct {
 	// lastSet is the newest set before this one.
 	lastSet sitebackup.Set
 	isRetry bool
+	// cephFailure is the error of a job that could not reach Ceph.
+	cephFailure atomic.Pointer[error]
 }
 
 // stagingDir holds the contents of the site repository during a backup.

@@ -6,9 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
 )
@@ -16,28 +17,43 @@ import (
 const concurrentNodes = 4
 
 // saveVolumes gives each volume an outcome. A node's failure affects only its volumes, but the destination's is an error.
+// Each node runs one job at a time.
 func (b *backupRun) saveVolumes(ctx context.Context, volumes []*volume) error {
-	byNode := map[string][]*volume{}
-	for _, v := range volumes {
-		if v.Outcome == "" {
-			byNode[v.Node] = append(byNode[v.Node], v)
-		}
-	}
+	pending := slices.DeleteFunc(slices.Clone(volumes), func(v *volume) bool { return v.Outcome != "" })
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	slots := make(chan struct{}, concurrentNodes)
-	var nodes sync.WaitGroup
-	for _, pending := range byNode {
-		report := b.progress.addPart(b.estimate(pending))
-		nodes.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			if err := b.saveNode(ctx, pending, report); err != nil {
+	reportPending := b.progress.addPart(0)
+	busy, finished := map[string]bool{}, make(chan string, concurrentNodes)
+	for len(pending) > 0 && ctx.Err() == nil {
+		now, err := b.source.nodesAndPods() // Pods may have moved during the earlier jobs.
+		if err != nil {
+			fail(err)
+			break
+		}
+		for _, v := range pending {
+			if v.driver == cephapi.Driver {
+				v.Node = cmp.Or(now.nodeForCeph(v, b.set.ID), v.Node)
+			}
+		}
+		i := slices.IndexFunc(pending, func(v *volume) bool { return !busy[v.Node] })
+		if i < 0 || len(busy) == concurrentNodes {
+			delete(busy, <-finished)
+			continue
+		}
+		group, rest, podUIDs := nextGroup(slices.Concat(pending[i:i+1], pending[:i], pending[i+1:]), now.pods)
+		pending, busy[group[0].Node] = rest, true
+		reportPending(sitebackup.Progress{TotalBytes: b.estimate(pending)})
+		report := b.progress.addPart(b.estimate(group))
+		go func() {
+			if err := b.saveGroup(ctx, group, podUIDs, report); err != nil {
 				fail(err)
 			}
-		})
+			finished <- group[0].Node
+		}()
 	}
-	nodes.Wait()
+	for range len(busy) {
+		<-finished
+	}
 	return context.Cause(ctx)
 }
 
@@ -46,29 +62,6 @@ func (b *backupRun) estimate(volumes []*volume) (bytes int64) {
 		bytes += b.previous[v.UID].Bytes
 	}
 	return bytes
-}
-
-func (b *backupRun) saveNode(ctx context.Context, pending []*volume, report func(sitebackup.Progress)) error {
-	var done int64
-	for len(pending) > 0 && ctx.Err() == nil {
-		pods, err := b.source.pods() // Pods may have been replaced during the earlier jobs.
-		if err != nil {
-			return err
-		}
-		group, rest, podUIDs := nextGroup(pending, pods)
-		err = b.saveGroup(ctx, group, podUIDs, func(p sitebackup.Progress) {
-			report(sitebackup.Progress{Bytes: done + p.Bytes, TotalBytes: done + cmp.Or(p.TotalBytes, b.estimate(group)) + b.estimate(rest)})
-		})
-		if err != nil {
-			return err
-		}
-		for _, v := range group {
-			done += v.Data.Bytes
-		}
-		report(sitebackup.Progress{Bytes: done, TotalBytes: done + b.estimate(rest)})
-		pending = rest
-	}
-	return nil
 }
 
 func (b *backupRun) saveGroup(ctx context.Context, group []*volume, podUIDs []string, report func(sitebackup.Progress)) (err error) {
@@ -83,9 +76,14 @@ func (b *backupRun) saveGroup(ctx context.Context, group []*volume, podUIDs []st
 		}
 		job.Volumes = append(job.Volumes, entry)
 	}
-	results, jobErr := b.session.RunJob(ctx, group[0].Node, sitebackup.Job{Driver: group[0].driver, Backup: job}, report)
+	results, jobErr := b.runJob(ctx, group[0].Node, sitebackup.Job{Driver: group[0].driver, Backup: job}, report)
+	after, err := b.source.nodesAndPods()
+	if err != nil {
+		return err
+	}
+	var done int64
 	for i, v := range group {
-		failure := jobErr
+		failure := cmp.Or(jobErr, after.checkNotMoved(v))
 		if failure == nil {
 			failure = b.accept(ctx, v, job.Volumes[i].Repository, results[i])
 		}
@@ -95,8 +93,22 @@ func (b *backupRun) saveGroup(ctx context.Context, group []*volume, podUIDs []st
 		if failure = b.checkIfDamaged(ctx, b.session, job.Volumes[i].Repository, failure); failure != nil {
 			v.leaveOut(sitebackup.Failed, failure.Error())
 		}
+		done += v.Data.Bytes
 	}
+	report(sitebackup.Progress{Bytes: done, TotalBytes: done})
 	return nil
+}
+
+// runJob does not wait for Ceph again once it has failed to answer, because that would delay the local volumes.
+func (b *backupRun) runJob(ctx context.Context, node string, job sitebackup.Job, report func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
+	if err := b.cephFailure.Load(); err != nil && job.Driver == cephapi.Driver {
+		return nil, *err
+	}
+	results, err := b.session.RunJob(ctx, node, job, report)
+	if errors.Is(err, operation.ErrNoCephAnswer) {
+		b.cephFailure.Store(&err)
+	}
+	return results, err
 }
 
 // accept records a node's result if the volume's own repository has the snapshot.

@@ -1,17 +1,20 @@
 package coordinator
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephnode"
 )
 
 // nodeForCeph returns the node that backs up a volume on Ceph, or "". It prefers a node on which a pod uses the volume, so that
 // hooks run. Of several, it takes the first by name, so that volumes which the same pods share go to one node.
-func (in inventory) nodeForCeph(v *volume) string {
+// For an unused volume, the choice varies with the set's ID, so that one unsuitable node does not fail every backup.
+func (in inventory) nodeForCeph(v *volume, setID string) string {
 	var users []string
 	for _, pod := range in.pods {
 		if pod.Phase != corev1.PodRunning || !v.usedBy(pod) {
@@ -24,5 +27,19 @@ func (in inventory) nodeForCeph(v *volume) string {
 	if len(users) > 0 {
 		return slices.Min(users)
 	}
-	return cephnode.PickClient(slices.Collect(maps.Values(in.nodes)), v.UID)
+	return cephnode.PickClient(slices.Collect(maps.Values(in.nodes)), v.UID+setID)
+}
+
+// checkNotMoved returns an error if a pod uses a single-node volume on Ceph on another node than that of its job. That pod
+// was not paused, and its hooks did not run. The pods of a node that is down do not count, although they stay Running.
+func (in inventory) checkNotMoved(v *volume) error {
+	if v.driver != cephapi.Driver || slices.Contains(v.AccessModes, string(corev1.ReadWriteMany)) || slices.Contains(v.AccessModes, string(corev1.ReadOnlyMany)) {
+		return nil
+	}
+	for _, pod := range in.pods {
+		if node := in.nodes[pod.NodeName]; node != nil && !isDown(node) && pod.NodeName != v.Node && pod.Phase == corev1.PodRunning && v.usedBy(pod) {
+			return fmt.Errorf("pod %s uses it on node %s, but node %s captured it: run `controld backup create`", pod.Name, pod.NodeName, v.Node)
+		}
+	}
+	return nil
 }

@@ -1,6 +1,10 @@
 package coordinator
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -8,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
@@ -53,4 +58,94 @@ func TestNextGroup_HasOneDriver(t *testing.T) {
 	wantEqual(t, "volumes on Ceph", len(group), 2)
 	group, _, uids := nextGroup(rest, in.pods)
 	wantEqual(t, "second job", group[0].Name+" of "+uids[0], "b of p")
+}
+
+// cephSite records the jobs of a run that may have only one at a time.
+type cephSite struct {
+	*fixture
+	in   inventory
+	jobs []string
+	// onJob returns the error of a job. Without an error, the node reports a failure for each volume.
+	onJob func(sitebackup.Job) error
+}
+
+func newCephSite(t *testing.T, names ...string) *cephSite {
+	s := &cephSite{fixture: newFixture(t), in: newInventory(names...)}
+	for _, pv := range s.in.pvs {
+		pv.Spec.CSI.Driver = cephapi.Driver
+	}
+	s.in.addCephClient("n1", corev1.ConditionTrue)
+	s.source = s
+	return s
+}
+
+func (s *cephSite) nodesAndPods() (inventory, error) { return s.in, nil }
+
+func (s *cephSite) RunJob(_ context.Context, node string, job sitebackup.Job, _ func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
+	s.jobs = append(s.jobs, fmt.Sprintf("%s:%d%v", node, len(job.Backup.Volumes), job.Backup.PodUIDs))
+	return make([]sitebackup.VolumeResult, len(job.Backup.Volumes)), s.onJob(job)
+}
+
+func (s *cephSite) runPodOn(node string, claims ...string) {
+	pod := newPod("p", claims...)
+	pod.Spec.NodeName, pod.Status.Phase = node, corev1.PodRunning
+	s.in.pods = []*podtable.Row{podtable.FromPod(pod)}
+}
+
+func (s *cephSite) save(volumes []*volume) string {
+	b := &backupRun{coordinator: s.coordinator, session: session{Catalog: s.Catalog, executor: s}, progress: &progress{}}
+	must(s.t, b.saveVolumes(s.t.Context(), volumes))
+	return strings.Join(s.jobs, " ")
+}
+
+func TestSaveVolumes_CephGroupFollowsItsPod(t *testing.T) {
+	s := newCephSite(t, "a", "b")
+	volumes := s.in.volumes()
+	volumes[1].Node = "n3"
+	s.in.addCephClient("n2", corev1.ConditionTrue)
+	s.runPodOn("n2", "a", "b")
+	s.onJob = func(sitebackup.Job) error { s.runPodOn("n1", "a"); return nil }
+	wantEqual(t, "jobs", s.save(volumes), "n2:2[p]")
+	wantText(t, volumes[0].Reason, "pod p uses it on node n1")
+	wantText(t, volumes[1].Reason, "the node gave no reason")
+}
+
+func TestCheckNotMoved_AllowsSharedVolumesAndNodesThatAreDown(t *testing.T) {
+	s := newCephSite(t, "a")
+	v := s.in.volumes()[0]
+	s.runPodOn("n2", "a")
+	s.in.addCephClient("n2", corev1.ConditionUnknown)
+	must(t, s.in.checkNotMoved(v))
+	s.in.addCephClient("n2", corev1.ConditionTrue)
+	v.AccessModes = []string{string(corev1.ReadWriteMany)}
+	must(t, s.in.checkNotMoved(v))
+}
+
+func TestSaveVolumes_WaitsForCephOnlyOnce(t *testing.T) {
+	s := newCephSite(t, "a", "b", "c")
+	s.in.pvs["c"] = newInventory("c").pvs["c"]
+	s.onJob = func(job sitebackup.Job) error {
+		if job.Driver == cephapi.Driver {
+			return operation.ErrNoCephAnswer
+		}
+		return errors.New("the local job ran")
+	}
+	volumes := s.in.volumes()
+	wantEqual(t, "jobs", s.save(volumes), "n1:1[] n1:1[]")
+	wantText(t, volumes[1].Reason, operation.ErrNoCephAnswer.Error())
+	wantText(t, volumes[2].Reason, "the local job ran")
+}
+
+func TestNodeForCeph_VariesAmongSchedulableNodes(t *testing.T) {
+	s := newCephSite(t, "a")
+	v := s.in.volumes()[0]
+	s.in.nodes["n1"].Spec.Unschedulable = true
+	wantEqual(t, "only a cordoned node", s.in.nodeForCeph(v, ""), "n1")
+	s.in.addCephClient("n2", corev1.ConditionTrue)
+	s.in.addCephClient("n3", corev1.ConditionTrue)
+	chosen := map[string]bool{}
+	for set := range 20 {
+		chosen[s.in.nodeForCeph(v, fmt.Sprint(set))] = true
+	}
+	wantEqual(t, "chosen nodes", fmt.Sprint(chosen), "map[n2:true n3:true]")
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
@@ -38,7 +37,8 @@ type executor interface {
 // source is the cluster that is backed up.
 type source interface {
 	inventory(context.Context) (inventory, error)
-	pods() ([]*podtable.Row, error)
+	// nodesAndPods returns only the nodes and pods of the inventory, from caches.
+	nodesAndPods() (inventory, error)
 	// stageState writes the cluster snapshot and the supply to dir, and returns the items of the supply that lack a blob.
 	stageState(ctx context.Context, dir string) ([]string, error)
 	// stageHosts writes the configuration files to dir, and returns the reason for each host that is missing.

@@ -17,7 +17,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
@@ -109,7 +108,7 @@ func (f *fixture) put(name, content string) {
 }
 
 func (*fixture) inventory(context.Context) (inventory, error)                  { return newInventory("data"), nil }
-func (*fixture) pods() ([]*podtable.Row, error)                                { return nil, nil }
+func (*fixture) nodesAndPods() (inventory, error)                              { return inventory{}, nil }
 func (*fixture) stageHosts(context.Context, string) (map[string]string, error) { return nil, nil }
 
 func (f *fixture) stageState(_ context.Context, dir string) ([]string, error) {

@@ -88,7 +88,7 @@ func (in inventory) classify(claim *corev1.PersistentVolumeClaim) *volume {
 		}
 	}
 	if v.driver == cephapi.Driver {
-		v.Node = in.nodeForCeph(v)
+		v.Node = in.nodeForCeph(v, "") // It is chosen again before the job.
 	}
 	switch {
 	case in.optsOut(claim.ObjectMeta):
@@ -138,7 +138,7 @@ func (v *volume) usedBy(pod *podtable.Row) bool {
 	})
 }
 
-// nextGroup splits off the first of a node's volumes, with all volumes of its driver that pods connect to it, and names
+// nextGroup splits off the first volume, with all volumes of its node and driver that pods connect to it, and names
 // those pods.
 func nextGroup(volumes []*volume, pods []*podtable.Row) (group, rest []*volume, podUIDs []string) {
 	group, rest = []*volume{volumes[0]}, slices.Clone(volumes[1:])
@@ -148,7 +148,7 @@ func nextGroup(volumes []*volume, pods []*podtable.Row) (group, rest []*volume, 
 				continue
 			}
 			podUIDs = append(podUIDs, string(pod.UID))
-			joins := func(v *volume) bool { return v.driver == group[0].driver && v.usedBy(pod) }
+			joins := func(v *volume) bool { return v.Node == group[0].Node && v.driver == group[0].driver && v.usedBy(pod) }
 			for _, v := range rest {
 				if joins(v) {
 					group = append(group, v)

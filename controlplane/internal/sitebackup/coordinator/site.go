@@ -19,7 +19,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
-	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/supply"
 )
@@ -34,9 +33,17 @@ type Site struct {
 	ConfigPath string
 }
 
-func (s Site) pods() ([]*podtable.Row, error) {
-	_, _, pods, err := s.API.CachedNodesAndPods()
-	return pods, err
+func (s Site) nodesAndPods() (inventory, error) {
+	_, nodes, pods, err := s.API.CachedNodesAndPods()
+	return inventory{nodes: nodesByName(nodes), pods: pods}, err
+}
+
+func nodesByName(nodes []*corev1.Node) map[string]*corev1.Node {
+	byName := map[string]*corev1.Node{}
+	for _, node := range nodes {
+		byName[node.Name] = node
+	}
+	return byName
 }
 
 func (s Site) inventory(ctx context.Context) (inventory, error) {
@@ -51,15 +58,12 @@ func (s Site) inventory(ctx context.Context) (inventory, error) {
 	if err := cmp.Or(claimsErr, pvsErr, namespacesErr); err != nil {
 		return inventory{}, fmt.Errorf("list the volumes: %w", err)
 	}
-	in := inventory{claims: claims.Items, pods: pods, pvs: map[string]*corev1.PersistentVolume{}, namespaces: map[string]metav1.ObjectMeta{}, nodes: map[string]*corev1.Node{}}
+	in := inventory{claims: claims.Items, pods: pods, pvs: map[string]*corev1.PersistentVolume{}, namespaces: map[string]metav1.ObjectMeta{}, nodes: nodesByName(nodes)}
 	for i := range pvs.Items {
 		in.pvs[pvs.Items[i].Name] = &pvs.Items[i]
 	}
 	for _, namespace := range namespaces.Items {
 		in.namespaces[namespace.Name] = namespace.ObjectMeta
-	}
-	for _, node := range nodes {
-		in.nodes[node.Name] = node
 	}
 	return in, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
@@ -69,7 +70,11 @@ func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, driver, node, handle
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := &job{jobTarget: jobTarget{r.Token, driver, node, handle}, attempt: 1, ended: make(chan struct{})}
-	switch last := m.jobs[r.Claim]; {
+	last := m.jobs[r.Claim]
+	if last != nil && !last.isRunning() && driver == cephapi.Driver {
+		last.node = node // The delay and the limit of attempts also apply across nodes.
+	}
+	switch {
 	case last == nil:
 	case last.jobTarget != next.jobTarget:
 		if last.cancel(); last.isRunning() {

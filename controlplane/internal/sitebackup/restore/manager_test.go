@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
@@ -187,6 +189,18 @@ func TestFill_RetriesUnlessTheDataIsDamaged(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFill_CountsAttemptsOnCephAcrossNodes(t *testing.T) {
+	withRestore(t, func(t *testing.T, f *fixture) {
+		for attempt := range maxAttempts {
+			f.Fill(f.claim, cephapi.Driver, strconv.Itoa(attempt), "v")
+			synctest.Wait()
+			f.endJob(errors.New("no kernel module"))
+			advance(maxRetryDelay)
+		}
+		f.poll("v", false, sitebackup.PhaseFailed)
+	})
 }
 
 func TestCancel_LastsUntilTheSameRestoreIsRepeated(t *testing.T) {

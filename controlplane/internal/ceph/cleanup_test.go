@@ -1,0 +1,93 @@
+package ceph
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/internal/ceph"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/operation"
+)
+
+// fakeCephProgram replaces the program ceph with the branches of a shell case statement. The result returns all calls.
+func fakeCephProgram(t *testing.T, branches string) (calls func() string) {
+	path := filepath.Join(t.TempDir(), "ceph")
+	script := "#!/bin/sh\necho \"$*\" >>\"$0.calls\"\ncase \"$*\" in\n" + branches + "\nesac\n"
+	if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", filepath.Dir(path))
+	return func() string {
+		data, _ := os.ReadFile(path + ".calls") // It is missing before the first call.
+		return string(data)
+	}
+}
+
+func TestRevokeOrphans_NeedsTwoRefreshesAndTheOwnership(t *testing.T) {
+	for cluster, want := range map[types.UID]int{"owner": 1, "former-owner": 0} {
+		calls := fakeCephProgram(t, `
+*"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod.v.one.gone"}, {"entity": "client.tripod.v.two.present"}]}';;
+*"dump tripod/owner"*) printf %s '{"tripod/owner": "{\"cluster\": \"owner\"}"}';;
+*"dump tripod/volumes/"*) printf %s '{"tripod/volumes/v": "{\"pool\": \"replicated\"}"}';;
+*dump*) echo '{}';;
+*json) echo '[]';;`)
+		a := attacher{orphans: map[ceph.Attachment]bool{}, kube: fake.NewSimpleClientset(
+			&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "present"}}, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: cluster}},
+		)}
+		for refresh := range 2 {
+			err := a.revokeOrphans(t.Context(), connection{BlockPool: cephapi.Replicated})
+			if got := calls(); err != nil || strings.Count(got, "auth caps") != want*refresh || strings.Contains(got, "present") {
+				t.Errorf("%s, refresh %d: got error %v and these calls, want %d revocations:\n%s", cluster, refresh, err, want*refresh, got)
+			}
+		}
+	}
+}
+
+func TestCleanUp_LogsAFailure(t *testing.T) {
+	fakeCephProgram(t, "*) exit 1;;")
+	var log strings.Builder
+	a := attacher{Manager: New(&feature.Peer{Log: slog.New(slog.NewTextHandler(&log, nil))}, nil)}
+	a.cleanUp(t.Context(), connection{}, "cannot remove", a.removeOldCaptures)
+	wantText(t, "log", log.String(), "exited with code 1")
+}
+
+func TestMayStop_DistinguishesAFailureFromARefusal(t *testing.T) {
+	for code, want := range map[string]bool{"1": true, "16": false} {
+		fakeCephProgram(t, `*"node ls"*) echo '{"mon": {"a": ["a"]}}';; *) exit `+code+";;")
+		if err := (connection{}).mayStop(t.Context(), "a"); err == nil || errors.Is(err, operation.ErrNoCephAnswer) != want {
+			t.Errorf("exit code %s: got %v, want an error with ErrNoCephAnswer=%t", code, err, want)
+		}
+	}
+}
+
+type failingSnapshots struct{ ceph.Volumes }
+
+func (failingSnapshots) CreateSnapshot(context.Context, ceph.Snapshot) error { return context.Canceled }
+func (failingSnapshots) DeleteCapture(context.Context, ceph.Snapshot) error  { return nil }
+
+func TestEndJob_KeepsTheRecordAfterAFailedSnapshot(t *testing.T) {
+	calls := fakeCephProgram(t, `*"auth ls"* | *dump*) echo '{}';; *json) echo '[]';;`)
+	m := New(&feature.Peer{Log: slog.New(slog.DiscardHandler)}, nil)
+	v := &jobVolume{
+		node: "n1", handle: "replicated/v", name: "v", capture: "backup-one", volumes: failingSnapshots{},
+		record: ceph.VolumeRecord{Pool: cephapi.Replicated}, connection: connection{BlockPool: cephapi.Replicated},
+	}
+	v.ctx, v.cancel = context.WithCancel(hostapi.WithCallingNode(t.Context(), "n1"))
+	m.jobs.add(v)
+	err := m.snapshotForJob(v.ctx, cephapi.JobSnapshotRequest{Handle: v.handle})
+	if m.endJob(v); !errors.Is(err, context.Canceled) || calls() != "" {
+		t.Errorf("got error %v and the calls %q, want the snapshot's error and no call that removes the record", err, calls())
+	}
+}
