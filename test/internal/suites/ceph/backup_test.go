@@ -19,7 +19,7 @@ func testBackup(t *testing.T) {
 	useBackupDirectory(t)
 	remove(t, objects...)
 	bed.Apply(t, "default", claim("saved", "shared", "ReadWriteMany", "64Mi", "")+pod("saved", "saved", bed.Host(2), appendRows))
-	want := inPod(t, "saved", "cd /volume; mkdir -p dir; head -c 8M /dev/urandom >dir/data; chown -R 1234 dir; chmod 640 dir/data; ln -sf dir/data link; "+summarize)
+	want := inPod(t, "saved", "cd /volume; mkdir -p dir; head -c 8000000 /dev/urandom >dir/data; chown -R 1234 dir; chmod 640 dir/data; ln -sf dir/data link; "+summarize)
 	bed.Kubectl(t, "annotate", "pod", "saved",
 		`pre.hook.backup.tripod.dev/command=["sh", "-c", "echo dump >/volume/dump"]`, `post.hook.backup.tripod.dev/command=["rm", "-f", "/volume/dump"]`)
 

@@ -24,7 +24,7 @@ BUNDLE_CEPH=1 BUNDLE_RELEASES=${FLEET_RELEASE:-$VERSION_CODENAME},trixie packagi
 }
 
 func TestCeph(t *testing.T) {
-	bed = testbed.New(t, testbed.Spec{Name: "ceph", Peers: 3, Images: []string{"postgres"}, BeforeBoot: buildBundle, WaitLimit: 8 * time.Minute})
+	bed = testbed.New(t, testbed.Spec{Name: "ceph", Peers: 3, Images: []string{"postgres"}, BeforeBoot: buildBundle, WaitLimit: 5 * time.Minute})
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T)
@@ -103,7 +103,7 @@ func newWitness(t *testing.T, name string, h testbed.Host) witness {
 	t.Helper()
 	remove(t, "pod/"+name, "pvc/"+name)
 	bed.Apply(t, "default", claim(name, "shared", "ReadWriteOnce", "1Gi", "")+pod(name, name, h, idle))
-	return witness{name, inPod(t, name, "head -c 8M /dev/urandom >/volume/data; sync /volume/data /volume; sha256sum </volume/data")}
+	return witness{name, inPod(t, name, "head -c 8000000 /dev/urandom >/volume/data; sync /volume/data /volume; sha256sum </volume/data")}
 }
 
 // check reads the volume through a new mount on a host, so that no cache can answer.

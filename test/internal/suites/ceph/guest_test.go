@@ -59,7 +59,7 @@ func testKernelClients(t *testing.T) {
 	operator.Run(t, "rbd export replicated/"+volumeOf(t, "device")+"/data - | head -c 8", "raw-data")
 	inPod(t, "files", "grep '^/dev/rbd.* /volume ext4 ' /proc/mounts; echo kept >/volume/text")
 	bed.Kubectl(t, "patch", "pvc", "files", "-p", `{"spec": {"resources": {"requests": {"storage": "256Mi"}}}}`)
-	inPod(t, "files", "test $(df -BM --output=size /volume | tr -dc 0-9) -gt 200")
+	inPod(t, "files", "set -- $(df -Pm /volume | tail -n 1); test $2 -gt 200")
 	if clients := operator.Run(t, "ceph config-key ls | grep -c "+g.Name()+"/"); clients != "3" {
 		t.Errorf("got %s registered clients of the guest, want one for each volume", clients)
 	}

@@ -16,7 +16,7 @@ func enableCommand() string {
 
 func addDisk(t *testing.T, h testbed.Host, name string) {
 	t.Helper()
-	h.Run(t, fmt.Sprintf("chmod o+x %[1]s/..; mkdir -p %[1]s; truncate -s 5G %[1]s/%s", diskDir, name))
+	h.Run(t, fmt.Sprintf("mkdir -p %[1]s; chmod o+x %[1]s/..; truncate -s 5G %[1]s/%s", diskDir, name))
 	bed.Host(1).Run(t, fmt.Sprintf("controld storage disk add --memory 1Gi %s %s/%s", h, diskDir, name), "The disk is in use")
 }
 

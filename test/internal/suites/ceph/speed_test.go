@@ -30,23 +30,23 @@ func testSpeed(t *testing.T) {
 	bed.Apply(t, "default", claim("on-ceph", "shared", "ReadWriteOnce", "1Gi", "")+pod("on-ceph", "on-ceph", h, idle)+
 		claim("on-local", "local", "ReadWriteOnce", "256Mi", "")+pod("on-local", "on-local", h, idle))
 	h.Run(t, "mkdir -p /mnt/by-hand; systemd-run --scope --quiet ceph-fuse /mnt/by-hand >/dev/null 2>&1")
-	inVolume := func(name string) func() string {
-		return func() string { return inPod(t, name, strings.ReplaceAll(timeScript, "DIR", "/volume")) }
+	// The host's dd writes to the pod's mount, so that all sides use the same program.
+	mountOf := func(name string) string {
+		inPod(t, name, "true")
+		return h.Run(t, "ls -d /var/lib/kubelet/pods/*/volumes/*/"+volumeOf(t, name)+"/mount")
 	}
 	sides := []struct {
-		name             string
-		run              func() string
+		name, dir        string
 		latency, seconds []float64
 	}{
-		{name: "class shared", run: inVolume("on-ceph")},
-		{name: "CephFS mounted by hand", run: func() string { return h.Run(t, strings.ReplaceAll(timeScript, "DIR", "/mnt/by-hand")) }},
-		{name: "class local", run: inVolume("on-local")},
+		{name: "class shared", dir: mountOf("on-ceph")},
+		{name: "CephFS mounted by hand", dir: "/mnt/by-hand"},
+		{name: "class local", dir: mountOf("on-local")},
 	}
-	inPod(t, "on-ceph", "true")
 	for round := range speedRounds {
 		for turn := range sides {
 			side := &sides[(round+turn)%len(sides)]
-			times := strings.Fields(side.run())
+			times := strings.Fields(h.Run(t, strings.ReplaceAll(timeScript, "DIR", side.dir)))
 			small, smallErr := strconv.ParseFloat(times[0], 64)
 			large, largeErr := strconv.ParseFloat(times[1], 64)
 			testbed.Must(t, smallErr)

@@ -23,7 +23,7 @@ func testVolumes(t *testing.T) {
 
 	bed.Kubectl(t, "patch", "pvc", "files", "-p", `{"spec": {"resources": {"requests": {"storage": "128Mi"}}}}`)
 	operator.AwaitEqual(t, "kubectl get pvc files -o jsonpath={.status.capacity.storage}", "128Mi")
-	inPod(t, "b", "df -BM --output=size /volume | grep 128M")
+	inPod(t, "b", "df -m /volume | grep ' 128 '")
 
 	bed.Apply(t, "default", claim("copy", "shared", "ReadWriteOnce", "128Mi", "dataSource: {kind: PersistentVolumeClaim, name: files},")+pod("copy", "copy", bed.Host(3), idle))
 	if got := inPod(t, "copy", "cat /volume/text; echo changed >/volume/text") + " " + inPod(t, "a", "cat /volume/text"); got != "from-a from-a" {
