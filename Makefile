@@ -417,10 +417,10 @@ years: repo images ## simulate eleven years of unattended certificate renewal wi
 	@$(call suite,./test/internal/suites/years,24h,-run '^TestYears_' -steps $(or $(STEPS),67) -days $(or $(DAYS),60))
 
 chaos: SCHEDULE ?= $(if $(IS_SHORT),test/chaos/schedules/short.txt)
-chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
-	$(if $(and $(SCHEDULE),$(TIME)$(SEED)$(PEERS)$(WORKERS)),$(error a schedule file sets the time, seed and hosts: use either SCHEDULE or SHORT, or TIME, SEED, PEERS and WORKERS))
+chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2 WITH=ceph; SHORT=1: a fixed schedule of two minutes
+	$(if $(and $(SCHEDULE),$(TIME)$(SEED)$(PEERS)$(WORKERS)$(WITH)),$(error a schedule file sets the time, seed and hosts: use either SCHEDULE or SHORT, or TIME, SEED, PEERS, WORKERS and WITH))
 	@go build -ldflags '-s -w' -o $(T)/bin/chaos ./test/chaos
-	@exec $(T)/bin/chaos $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
+	@exec $(T)/bin/chaos $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1) $(if $(filter ceph,$(WITH)),-ceph))
 
 ##@ Suites under emulation
 

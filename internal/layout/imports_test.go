@@ -230,7 +230,7 @@ var rooms = []room{
 	{pkgs: []string{"test/figure/chart"}, test: []string{"test/figure"}, only: nothing, why: "it reads result files, and needs nothing of the product"},
 	{pkgs: []string{"test/fleet", "test/guest"}, why: "tools that know nothing of the product"},
 	{pkgs: []string{"test/chaos/internal/bmc"}, own: []string{"test/chaos/internal/driver", "test/internal/bmcsim"}, why: "it connects the BMC simulator to the fleet"},
-	{pkgs: []string{"test/chaos"}, own: []string{"test/chaos/...", "test/fleet", "test/internal/testbed"}, why: "only the command starts the testbed, which imports the product"},
+	{pkgs: []string{"test/chaos"}, own: []string{"test/chaos/...", "test/fleet", "test/internal/testbed", "test/internal/cephsite"}, why: "only the command starts the testbed, which imports the product"},
 	{pkgs: []string{"test/chaos/..."}, own: []string{"test/chaos/...", "test/fleet"}, why: "its checkers share no code with the product"},
 	{pkgs: []string{"test/..."}, own: []string{"..."}, why: "tests of the whole"},
 }

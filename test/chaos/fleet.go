@@ -8,6 +8,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/internal/cephsite"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
@@ -40,16 +41,25 @@ done`
 
 // runOnFleet starts a testbed with the schedule's hosts, and runs the schedule on it.
 func runOnFleet(ctx context.Context, s schedule.Schedule) error {
-	bed, err := testbed.Start(ctx, testbed.Spec{
+	spec := testbed.Spec{
 		Name: "chaos", Peers: s.Topology.Peers, Workers: s.Topology.Workers, Images: []string{"web", "client"}, FilesAt: "/srv/chaos",
 		BeforeInstall: func(bed *testbed.Testbed) error { return preparePeers(ctx, bed) },
-	})
+	}
+	if s.Topology.Ceph {
+		spec.Name, spec.BeforeBoot = "chaos-ceph", cephsite.BuildBundle
+	}
+	bed, err := testbed.Start(ctx, spec)
 	if err != nil {
 		return err
 	}
 	return runThenClose(bed.Close, func() error {
 		if err := buildPackages(ctx, bed, s); err != nil {
 			return err
+		}
+		if s.Topology.Ceph && !bed.Reused {
+			if err := cephsite.Enable(bed); err != nil {
+				return err
+			}
 		}
 		d, err := driver.New(bed.Fleet, bed.Kubeconfig(), s.Topology)
 		if err != nil {

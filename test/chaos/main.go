@@ -21,6 +21,7 @@ var (
 	seed      = flag.String("seed", "0", "seed of the generated schedule, a decimal `number`; 0 picks one")
 	peers     = flag.Int("peers", 3, "number of hosts that run controld and noded: 3 or 5")
 	workers   = flag.Int("workers", 1, "number of hosts that run only noded")
+	withCeph  = flag.Bool("ceph", false, "set up Ceph on three hosts, and keep the ledger's volumes on it")
 	replay    = flag.String("replay", "", "run the schedule in this `file` instead of a generated one")
 	printOnly = flag.Bool("print", false, "print the schedule and exit")
 )
@@ -69,7 +70,7 @@ func chooseSchedule() (schedule.Schedule, error) {
 		}
 		return s, nil
 	}
-	return generateSchedule(*seed, *length, schedule.Topology{Peers: *peers, Workers: *workers})
+	return generateSchedule(*seed, *length, schedule.Topology{Peers: *peers, Workers: *workers, Ceph: *withCeph})
 }
 
 // generateSchedule generates a schedule from the values of the -seed and -time flags.

@@ -11,13 +11,18 @@ import (
 
 const (
 	headerFormat = "seed %d peers %d workers %d"
+	cephSuffix   = " ceph" // ends the header if Topology.Ceph is set
 	emptyField   = "-"
 )
 
 // Format returns the schedule as the text that Parse reads: a header line, then one line for each step.
 func (s Schedule) Format() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, headerFormat+"\n# start  duration action               host argument\n", s.Seed, s.Topology.Peers, s.Topology.Workers)
+	fmt.Fprintf(&text, headerFormat, s.Seed, s.Topology.Peers, s.Topology.Workers)
+	if s.Topology.Ceph {
+		text.WriteString(cephSuffix)
+	}
+	text.WriteString("\n# start  duration action               host argument\n")
 	for _, step := range s.Steps {
 		host := emptyField
 		if step.Host != 0 {
@@ -49,7 +54,9 @@ func Parse(text string) (Schedule, error) {
 			stepLines = append(stepLines, i+1)
 			continue
 		}
-		if _, err := fmt.Sscanf(strings.Join(fields, " "), headerFormat, &s.Seed, &s.Topology.Peers, &s.Topology.Workers); err != nil {
+		header := strings.Join(fields, " ")
+		s.Topology.Ceph = strings.HasSuffix(header, cephSuffix)
+		if _, err := fmt.Sscanf(header, headerFormat, &s.Seed, &s.Topology.Peers, &s.Topology.Workers); err != nil {
 			return Schedule{}, fmt.Errorf("line %d: want a header such as %q: %w", i+1, "seed 1 peers 3 workers 1", err)
 		}
 		hasHeader = true

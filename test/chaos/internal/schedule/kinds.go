@@ -31,6 +31,7 @@ type Kind struct {
 	PrerequisiteKind         string        // a kind of which a step must come earlier
 	NeedsWorker              bool          // the action uses the first host that is no peer
 
+	RefusedWithCeph bool // the product refuses the action on a host of Ceph
 	// LockedResources returns the resources that a step needs for itself. A resource is a path, and includes those below it.
 	LockedResources func(Topology, Step) []string
 }
@@ -92,9 +93,9 @@ var Kinds = []Kind{
 		MinDuration: 20 * second, MaxDuration: 30 * second, LockedResources: combineLocks(hostLock(""), fixedLocks("store"))},
 	{Name: "poweroff", Disruptive: true, StopsSite: true, Target: Peer, Weight: 1, MinDuration: 20 * second, MaxDuration: 40 * second,
 		LockedResources: fixedLocks("host", "cordon", "store")},
-	{Name: "readdress", Disruptive: true, StopsHost: true, ExpiresLease: true, Target: Peer, Arguments: []string{"planned", "unplanned"}, Weight: 2,
+	{Name: "readdress", RefusedWithCeph: true, Disruptive: true, StopsHost: true, ExpiresLease: true, Target: Peer, Arguments: []string{"planned", "unplanned"}, Weight: 2,
 		MinDuration: 20 * second, MaxDuration: 40 * second, LockedResources: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
-	{Name: "cancel-readdress", Disruptive: true, StopsHost: true, ExpiresLease: true, Target: Peer, Weight: 3,
+	{Name: "cancel-readdress", RefusedWithCeph: true, Disruptive: true, StopsHost: true, ExpiresLease: true, Target: Peer, Weight: 3,
 		MinDuration: 15 * second, MaxDuration: 30 * second, LockedResources: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
 	{Name: "whatif", Arguments: []string{"failure", "drain"}, Weight: 3, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: fixedLocks()},
 }

@@ -93,6 +93,8 @@ func validateStepFields(t Topology, kind Kind, s Step) error {
 		return fmt.Errorf("the argument must be one of %s", strings.Join(kind.Arguments, ", "))
 	case kind.NeedsWorker && t.Workers == 0:
 		return errors.New("the action needs a worker")
+	case kind.RefusedWithCeph && t.Ceph:
+		return errors.New("the action is not possible with Ceph")
 	case last == 0 && s.Host != 0:
 		return errors.New("the action takes no host")
 	case s.Host < first || s.Host > last:

@@ -15,6 +15,8 @@ import (
 // Topology gives the number of hosts. Hosts 1 to Peers run controld, and every host runs noded.
 type Topology struct {
 	Peers, Workers int
+	// Ceph means that hosts 1 to 3 run Ceph, which has the ledger's volumes.
+	Ceph bool
 }
 
 // Hosts returns the number of all hosts.

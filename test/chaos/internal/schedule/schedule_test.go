@@ -83,6 +83,7 @@ func TestParse_RejectsInvalidSchedules(t *testing.T) {
 		{"a restore without a snapshot", three + "5s 9s restore - -", "earlier snapshot"},
 		{"a worker replaces a peer", three + "0s 9s replace-member 1 -", ""},
 		{"no worker can replace a peer", five + "0s 9s replace-member 1 -", "needs a worker"},
+		{"a host of Ceph gets another address", "seed 1 peers 3 workers 1 ceph;0s 9s readdress 1 planned", "not possible with Ceph"},
 		{"five steps at once", three + strings.Repeat("0s 9s force-delete 1 -;", 5), "already active"},
 		{"a peer is switched off", three + "0s 9s power-off 1 hard", "from 4 to 4"},
 		{"an accident during a failover", three + "0s 9s failover - both;5s 9s freeze 4 -", "holds host"},

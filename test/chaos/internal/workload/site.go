@@ -40,7 +40,11 @@ func Manifest(d *driver.Driver, names ...string) string {
 		}
 		documents = append(documents, string(content))
 	}
-	return strings.NewReplacer("HOST_COUNT", strconv.Itoa(d.Hosts()), "LOG_DIR", logDir, "RESIDENT_PORT", ResidentPort, "SECOND_NET", driver.SecondNet, "SINGLETON_SERVER", d.SwitchAddress(singletonPort)).
+	class := "local"
+	if d.Ceph {
+		class = "shared"
+	}
+	return strings.NewReplacer("STORAGE_CLASS", class, "HOST_COUNT", strconv.Itoa(d.Hosts()), "LOG_DIR", logDir, "RESIDENT_PORT", ResidentPort, "SECOND_NET", driver.SecondNet, "SINGLETON_SERVER", d.SwitchAddress(singletonPort)).
 		Replace(strings.Join(documents, "---\n"))
 }
 

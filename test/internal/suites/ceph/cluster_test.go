@@ -3,28 +3,19 @@
 package ceph
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/test/internal/cephsite"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
-// diskDir is on a real file system, unlike the rest of a host's disk.
-const diskDir = "/var/lib/containerd/ceph-disks"
-
 var bed *testbed.Testbed
 
-// buildBundle replaces the hosts' repository with a bundle that has Ceph. The virtual machines run Debian 13.
-func buildBundle(b *testbed.Testbed) error {
-	return b.Stream(context.Background(), `rm "$TRIPOD_STATE/repo"; . /etc/os-release
-BUNDLE_CEPH=1 BUNDLE_RELEASES=${FLEET_RELEASE:-$VERSION_CODENAME},trixie packaging/build-repo .tripod/deb "$TRIPOD_STATE/repo"`)
-}
-
 func TestCeph(t *testing.T) {
-	bed = testbed.New(t, testbed.Spec{Name: "ceph", Peers: 3, Images: []string{"postgres"}, BeforeBoot: buildBundle, WaitLimit: 5 * time.Minute})
+	bed = testbed.New(t, testbed.Spec{Name: "ceph", Peers: 3, Images: []string{"postgres"}, BeforeBoot: cephsite.BuildBundle, WaitLimit: 5 * time.Minute})
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T)

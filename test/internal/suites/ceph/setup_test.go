@@ -7,30 +7,21 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/test/internal/cephsite"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
-
-func enableCommand() string {
-	return fmt.Sprintf("controld storage enable %s %s %s", bed.Host(1), bed.Host(2), bed.Host(3))
-}
-
-func addDisk(t *testing.T, h testbed.Host, name string) {
-	t.Helper()
-	h.Run(t, fmt.Sprintf("mkdir -p %[1]s; chmod o+x %[1]s/..; truncate -s 5G %[1]s/%s", diskDir, name))
-	bed.Host(1).Run(t, fmt.Sprintf("controld storage disk add --memory 1Gi %s %s/%s", h, diskDir, name), "The disk is in use")
-}
 
 func testEnable(t *testing.T) {
 	operator := bed.Host(1)
 	operator.Run(t, "controld storage; ! kubectl get csinodes -o yaml | grep ceph", "has no Ceph")
-	operator.ExpectFailure(t, enableCommand(), "nothing was changed", "of memory that no pod has requested")
+	operator.ExpectFailure(t, cephsite.EnableCommand(bed), "nothing was changed", "of memory that no pod has requested")
 	operator.Run(t, "! command -v ceph")
 	for _, h := range bed.Hosts() {
-		h.Run(t, `sed -i 's/memory: 2Gi/memory: 7Gi/' /etc/noded/noded.yaml; systemctl restart noded`)
-		operator.AwaitEqual(t, "kubectl get node -o jsonpath={.status.capacity.memory} "+h.Name(), "7Gi")
+		h.Run(t, cephsite.RaiseMemoryScript)
+		operator.AwaitEqual(t, "kubectl get node -o jsonpath={.status.capacity.memory} "+h.Name(), cephsite.Memory)
 	}
-	t.Log(operator.Run(t, enableCommand()))
-	operator.Run(t, "ceph config set mon mon_data_avail_warn 1") // The hosts share this machine's disk.
+	t.Log(operator.Run(t, cephsite.EnableCommand(bed)))
+	operator.Run(t, cephsite.IgnoreLowSpaceScript)
 	operator.ExpectFailure(t, "controld storage", "volumes on Ceph wait")
 
 	bed.Host(2).Run(t, "truncate -s 5G /root/used /root/raw; mkfs.ext4 -q -L photos /root/used; echo data | dd of=/root/raw conv=notrunc status=none")
@@ -40,10 +31,10 @@ func testEnable(t *testing.T) {
 	operator.ExpectFailure(t, add+" /dev/missing", "there is no disk")
 	bed.Host(2).Run(t, "wipefs /root/used; rm /root/used /root/raw", "photos")
 	for _, h := range bed.Hosts() {
-		addDisk(t, h, "first")
+		testbed.Must(t, cephsite.AddDisk(h, "first"))
 	}
-	operator.ExpectFailure(t, add+" "+diskDir+"/first", "ceph_bluestore")
-	operator.Run(t, enableCommand()) // A repeated command changes nothing.
+	operator.ExpectFailure(t, add+" "+cephsite.DiskDir+"/first", "ceph_bluestore")
+	operator.Run(t, cephsite.EnableCommand(bed)) // A repeated command changes nothing.
 	awaitCephHealthy(t)
 	t.Log(operator.Run(t, "controld storage"))
 	operator.Run(t, "kubectl get storageclasses", "local (default)", "replicated", "shared")
@@ -70,10 +61,10 @@ func testReplaceDisk(t *testing.T) {
 	w := newWitness(t, "disk", operator)
 	failed := diskOn(t, h)
 	operator.ExpectFailure(t, "controld storage disk remove "+failed, "add the new disk first")
-	h.Run(t, "systemctl stop ceph-osd@"+failed+"; : >"+diskDir+"/first")
+	h.Run(t, "systemctl stop ceph-osd@"+failed+"; : >"+cephsite.DiskDir+"/first")
 	operator.Await(t, "! controld status", "OSD_DOWN")
 	operator.ExpectFailure(t, "controld upgrade --system --check", "too few current copies")
-	addDisk(t, h, "second")
+	testbed.Must(t, cephsite.AddDisk(h, "second"))
 	t.Log(operator.Run(t, "controld storage disk remove "+failed))
 	awaitCephHealthy(t)
 	// Without another disk, every read and write needs the new one.
@@ -99,7 +90,7 @@ func testReconnect(t *testing.T) {
 	remove(t, "statefulset/db", "pvc/db")
 	operator.Await(t, "controld storage disconnect")
 	operator.Run(t, "! kubectl get storageclasses | grep ceph; controld storage", "has no Ceph")
-	operator.ExpectFailure(t, enableCommand(), "use that cluster with `controld storage connect`")
+	operator.ExpectFailure(t, cephsite.EnableCommand(bed), "use that cluster with `controld storage connect`")
 	operator.Run(t, connect+" --file-system shared")
 	newWitness(t, "reconnect", operator).remove(t)
 	checkBlockVolumeLifecycle(t)

@@ -36,4 +36,4 @@ spec:
       volumes: [{name: log, hostPath: {path: LOG_DIR, type: DirectoryOrCreate}}]
   volumeClaimTemplates:
   - metadata: {name: data}
-    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 320Mi}}}
+    spec: {storageClassName: STORAGE_CLASS, accessModes: [ReadWriteOnce], resources: {requests: {storage: 320Mi}}}

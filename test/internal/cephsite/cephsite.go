@@ -1,0 +1,60 @@
+// Package cephsite sets up Ceph on the first three hosts of a testbed.
+package cephsite
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
+)
+
+// DiskDir holds the files that serve as disks. It is on a real file system, unlike the rest of a host's disk.
+const DiskDir = "/var/lib/containerd/ceph-disks"
+
+// Memory is the capacity that a node needs to pass the preflight check. RaiseMemoryScript configures it on a host.
+const (
+	Memory            = "7Gi"
+	RaiseMemoryScript = "sed -i 's/memory: 2Gi/memory: " + Memory + "/' /etc/noded/noded.yaml; systemctl restart noded"
+)
+
+// IgnoreLowSpaceScript silences the monitors' warning about this machine's disk, which the hosts share.
+const IgnoreLowSpaceScript = "ceph config set mon mon_data_avail_warn 1"
+
+// BuildBundle replaces the hosts' repository with a bundle that has Ceph, also for virtual machines with Debian 13.
+// Use it as the testbed's BeforeBoot.
+func BuildBundle(bed *testbed.Testbed) error {
+	return bed.Stream(context.Background(), `rm "$TRIPOD_STATE/repo"; . /etc/os-release
+BUNDLE_CEPH=1 BUNDLE_RELEASES=${FLEET_RELEASE:-$VERSION_CODENAME},trixie packaging/build-repo .tripod/deb "$TRIPOD_STATE/repo"`)
+}
+
+// EnableCommand returns the command that starts the monitors.
+func EnableCommand(bed *testbed.Testbed) string {
+	return fmt.Sprintf("controld storage enable %s %s %s", bed.Host(1), bed.Host(2), bed.Host(3))
+}
+
+// AddDisk creates a sparse file in DiskDir of a peer, and makes it an OSD.
+func AddDisk(h testbed.Host, name string) error {
+	_, err := h.Try(fmt.Sprintf(`mkdir -p %[1]s; chmod o+x %[1]s/..; truncate -s 5G %[1]s/%[2]s
+controld storage disk add --memory 1Gi %[3]s %[1]s/%[2]s`, DiskDir, name, h), "The disk is in use")
+	return err
+}
+
+// Enable sets up Ceph with one disk on each of the three hosts. It does not wait until Ceph is healthy.
+func Enable(bed *testbed.Testbed) error {
+	hosts := bed.Hosts()[:3]
+	for _, h := range hosts {
+		wait := fmt.Sprintf("kubectl wait node/%s --for=jsonpath={.status.capacity.memory}=%s --timeout=2m", h, Memory)
+		if _, err := h.Try(RaiseMemoryScript + "; " + wait); err != nil {
+			return err
+		}
+	}
+	if _, err := hosts[0].Try(EnableCommand(bed) + "; " + IgnoreLowSpaceScript); err != nil {
+		return err
+	}
+	for _, h := range hosts {
+		if err := AddDisk(h, "first"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
