@@ -105,6 +105,26 @@ func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
 	wantLastingBlocks(t, c, blocks+1)
 }
 
+func testReleaseDuringRevoke(t *testing.T, c *cephtest.Cluster) {
+	ctx, blocks := t.Context(), lastingBlocks(t, c)
+	must(t, c.BlockPool.Create(ctx, "releasing", mib, nil))
+	register := func(address string) ceph.Attachment {
+		a := attachment("releasing", "a")
+		access, err := c.BlockPool.Grant(ctx, a)
+		must(t, err)
+		must(t, access.Register(ctx, a, address))
+		return a
+	}
+	a := register("127.0.0.1:0/2")
+	revoke := func() error { return c.BlockPool.Revoke(ctx, a.Volume, a.Is) }
+	release := func() error { return c.Admin.Release(ctx, a, true) }
+	must(t, interleave(t, "ceph", "dump", revoke, func() { must(t, release()) }))
+	wantLastingBlocks(t, c, blocks)
+	a = register("127.0.0.1:0/3")
+	must(t, interleave(t, "ceph", "blocklist rm", release, func() { must(t, revoke()) }))
+	wantLastingBlocks(t, c, blocks)
+}
+
 func testNodeRights(t *testing.T, c *cephtest.Cluster) {
 	ctx := t.Context()
 	own, foreign := attachment("own", "a"), attachment("own-2", "a")

@@ -71,16 +71,42 @@ func (c Client) block(ctx context.Context, volume string, attachments []Attachme
 		return nil, nil
 	}
 	records, err := c.records(ctx, volume)
+	records = slices.DeleteFunc(records, func(r clientRecord) bool {
+		return !slices.Contains(attachments, r.Attachment) || !isClientAddress(r.address)
+	})
+	if err != nil || len(records) == 0 {
+		return nil, err
+	}
 	for _, r := range records {
-		if !slices.Contains(attachments, r.Attachment) || !isClientAddress(r.address) {
-			continue
-		}
 		if err := c.blockFor(ctx, r, blocklistDuration); err != nil {
 			return nil, err
 		}
 		blocked = append(blocked, r.address)
 	}
+	// If the node has released a client meanwhile, nothing else would end the new entry.
+	current, err := c.records(ctx, "")
+	for _, r := range records {
+		if err == nil && !slices.Contains(current, r) {
+			err = c.unblock(ctx, r, current, false)
+		}
+	}
 	return blocked, err
+}
+
+// unblock ends a client's entry on the blocklist, at once or when its session has expired. A node chooses the addresses
+// that it records, so an address stays if one of all records gives it to another node.
+func (c Client) unblock(ctx context.Context, r clientRecord, all []clientRecord, sessionClosed bool) error {
+	alsoOfOther := func(other clientRecord) bool { return other.address == r.address && other.Node != r.Node }
+	if !isClientAddress(r.address) || slices.ContainsFunc(all, alsoOfOther) {
+		return nil
+	}
+	if !sessionClosed {
+		return c.blockFor(ctx, r, sessionExpiry)
+	}
+	if err := c.ceph(ctx, "osd", "blocklist", "rm", r.address); err != nil {
+		return fmt.Errorf("take the client %s of %s off Ceph's blocklist: %w", r.address, r.Node, err)
+	}
+	return nil
 }
 
 func (c Client) blockFor(ctx context.Context, r clientRecord, duration time.Duration) error {
@@ -101,23 +127,18 @@ func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) 
 	}
 	records, err := c.records(ctx, "")
 	for _, r := range records {
-		// A node chooses the addresses that it records, and must not end the entry of another node's client.
-		alsoOfOther := func(other clientRecord) bool { return other.address == r.address && other.Node != a.Node }
-		switch {
-		case r.Attachment != a:
+		if r.Attachment != a {
 			continue
-		case !isClientAddress(r.address), slices.ContainsFunc(records, alsoOfOther):
-		case sessionsClosed:
-			if err := c.ceph(ctx, "osd", "blocklist", "rm", r.address); err != nil {
-				return fmt.Errorf("take the client %s of %s off Ceph's blocklist: %w", r.address, r.Node, err)
-			}
-		default:
-			if err := c.blockFor(ctx, r, sessionExpiry); err != nil {
-				return err
-			}
+		}
+		if err := c.unblock(ctx, r, records, sessionsClosed); err != nil {
+			return err
 		}
 		if err := c.ceph(ctx, "config-key", "rm", a.recordPrefix()+r.address); err != nil {
 			return fmt.Errorf("remove the record of a client of %s: %w", r.Node, err)
+		}
+		// A concurrent revocation may have renewed the entry while the record still existed.
+		if err := c.unblock(ctx, r, records, sessionsClosed); err != nil {
+			return err
 		}
 	}
 	if err != nil {
