@@ -83,6 +83,9 @@ func testOneWriter(t *testing.T, c *cephtest.Cluster) {
 	must(t, old.signal(syscall.SIGSTOP))
 	wantShutOut(t, old, attach(t, pool, second))
 	wantLastingBlocks(t, c, blocks+1)
+	c.Run(t, "ceph", "osd", "blocklist", "clear") // This stands for the end of an entry that Ceph has added first.
+	must(t, c.Admin.RenewBlocks(ctx))
+	wantLastingBlocks(t, c, blocks+1)
 	got, err := c.Admin.Attachments(ctx)
 	maps.DeleteFunc(got, func(a ceph.Attachment, _ bool) bool { return a.Volume != first.Volume })
 	if err != nil || !maps.Equal(got, map[ceph.Attachment]bool{first: true, second: false}) {

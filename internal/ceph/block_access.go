@@ -19,15 +19,15 @@ func (p BlockPool) Grant(ctx context.Context, a Attachment) (Access, error) {
 	return Access{Client: user, Path: p.path(a.Volume, dataImage)}, err
 }
 
-// Revoke implements Volumes. It also removes the clients' exclusive lock. If the next client broke that lock, it would replace
-// the entry on the blocklist with one that expires after an hour.
+// Revoke implements Volumes. It also removes the clients' exclusive lock. The next client would otherwise wait for the old
+// one's watch to expire.
 func (p BlockPool) Revoke(ctx context.Context, volume string, match func(Attachment) bool) error {
 	revoked, err := p.Client.withdrawRights(ctx, volume, match)
 	if err != nil {
 		return err
 	}
 	blocked, err := p.Client.block(ctx, volume, revoked)
-	if len(blocked) == 0 {
+	if err != nil || len(blocked) == 0 {
 		return err
 	}
 	path := p.path(volume, dataImage)
@@ -40,6 +40,5 @@ func (p BlockPool) Revoke(ctx context.Context, volume string, match func(Attachm
 	if err := except(syscall.ENOENT, err); err != nil {
 		return fmt.Errorf("remove the old lock of the volume %s: %w", volume, err)
 	}
-	_, err = p.Client.block(ctx, volume, revoked) // A snapshot or an expansion may have broken the lock first.
-	return err
+	return nil
 }

@@ -67,12 +67,31 @@ func (c Client) records(ctx context.Context, start string) (records []clientReco
 
 // block puts the recorded clients of some attachments of a volume on the blocklist, and returns their addresses.
 func (c Client) block(ctx context.Context, volume string, attachments []Attachment) (blocked []string, _ error) {
+	return c.blockExcept(ctx, volume, attachments, nil)
+}
+
+// RenewBlocks puts the clients of revoked attachments on the blocklist again if they are missing from it. Ceph never changes
+// the end of an entry, so one that Ceph added before the revocation, when it evicted the client, ends after an hour.
+func (c Client) RenewBlocks(ctx context.Context) error {
+	all, err := c.Attachments(ctx)
+	if maps.DeleteFunc(all, func(_ Attachment, revoked bool) bool { return !revoked }); len(all) == 0 {
+		return err
+	}
+	osdMap, err := query[struct{ Blocklist map[string]string }](ctx, c, "ceph", "osd", "dump")
+	if err != nil {
+		return fmt.Errorf("read Ceph's blocklist: %w", err)
+	}
+	_, err = c.blockExcept(ctx, "", slices.Collect(maps.Keys(all)), slices.Collect(maps.Keys(osdMap.Blocklist)))
+	return err
+}
+
+func (c Client) blockExcept(ctx context.Context, volume string, attachments []Attachment, listed []string) (blocked []string, _ error) {
 	if len(attachments) == 0 {
 		return nil, nil
 	}
 	records, err := c.records(ctx, volume)
 	records = slices.DeleteFunc(records, func(r clientRecord) bool {
-		return !slices.Contains(attachments, r.Attachment) || !isClientAddress(r.address)
+		return !slices.Contains(attachments, r.Attachment) || !isClientAddress(r.address) || slices.Contains(listed, r.address)
 	})
 	if err != nil || len(records) == 0 {
 		return nil, err
@@ -100,15 +119,16 @@ func (c Client) unblock(ctx context.Context, r clientRecord, all []clientRecord,
 	if !isClientAddress(r.address) || slices.ContainsFunc(all, alsoOfOther) {
 		return nil
 	}
-	if !sessionClosed {
-		return c.blockFor(ctx, r, sessionExpiry)
-	}
 	if err := c.ceph(ctx, "osd", "blocklist", "rm", r.address); err != nil {
 		return fmt.Errorf("take the client %s of %s off Ceph's blocklist: %w", r.address, r.Node, err)
 	}
-	return nil
+	if sessionClosed {
+		return nil
+	}
+	return c.blockFor(ctx, r, sessionExpiry)
 }
 
+// blockFor has no effect on an address that is on the blocklist.
 func (c Client) blockFor(ctx context.Context, r clientRecord, duration time.Duration) error {
 	if err := c.ceph(ctx, "osd", "blocklist", "add", r.address, strconv.Itoa(int(duration.Seconds()))); err != nil {
 		return fmt.Errorf("put the client %s of %s on Ceph's blocklist: %w", r.address, r.Node, err)

@@ -14,7 +14,7 @@
 // of that user's clients are recorded in the monitors, at tripod/clients/VOLUME.ID.NODE/ADDRESS in the config-key store.
 //
 // The user of a block volume has Ceph's profile rbd, so that a rebooted node can break its own old lock. That profile can
-// also add any address to the blocklist, or shorten its entry. Any node can record a foreign address, which Revoke then blocks.
+// also add any address to the blocklist. Any node can record a foreign address, which Revoke then blocks.
 //
 // # One writer
 //

@@ -8,8 +8,17 @@ import (
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
-// DiskDir holds the files that serve as disks. It is on a real file system, unlike the rest of a host's disk.
-const DiskDir = "/var/lib/containerd/ceph-disks"
+// DiskDir holds the files that serve as disks.
+const DiskDir = "/mnt/ceph-disks"
+
+// mountScript binds DiskDir to a real file system. The rest of a host's disk is an overlay.
+const mountScript = "dir=" + DiskDir + `
+if ! mountpoint -q $dir; then
+  mkdir -p $dir /var/lib/containerd/ceph-disks
+  echo "/var/lib/containerd/ceph-disks $dir none bind 0 0" >>/etc/fstab
+  systemctl daemon-reload; mount $dir
+fi
+`
 
 // Memory is the capacity that a node needs to pass the preflight check. RaiseMemoryScript configures it on a host.
 const (
@@ -34,7 +43,7 @@ func EnableCommand(bed *testbed.Testbed) string {
 
 // AddDisk creates a sparse file in DiskDir of a peer, and makes it an OSD.
 func AddDisk(h testbed.Host, name string) error {
-	_, err := h.Try(fmt.Sprintf(`mkdir -p %[1]s; chmod o+x %[1]s/..; truncate -s 5G %[1]s/%[2]s
+	_, err := h.Try(mountScript+fmt.Sprintf(`truncate -s 5G %[1]s/%[2]s
 controld storage disk add --memory 1Gi %[3]s %[1]s/%[2]s`, DiskDir, name, h), "The disk is in use")
 	return err
 }
