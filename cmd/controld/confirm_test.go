@@ -89,6 +89,8 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, cmp.Or(kubernetesResponses[path], `{"apiVersion": "v1", "kind": "List", "items": []}`))
 	case path == sitebackup.ListRoute.Path:
 		fmt.Fprint(w, `{"sets": [{"format": 1, "id": "20270102-020000", "state": "complete"}]}`)
+	case strings.HasPrefix(path, "/v1/storage/"):
+		fmt.Fprint(w, `{"done": true}`)
 	case path == "/v1/status":
 		fmt.Fprint(w, `{"ready": true, "nodes": [{"name": "worker"}], "peers": [{"id": "1", "name": "a", "voter": true, "leader": true, "reachable": true}]}`)
 	default:
@@ -123,12 +125,17 @@ func (d *fakeDaemon) run(t *testing.T, line, typed string) helptest.Result {
 }
 
 func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
+	keyring := filepath.Join(t.TempDir(), "keyring")
+	if err := os.WriteFile(keyring, []byte("[client.tripod]\n\tkey = dGVzdA==\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	arguments := map[string]string{
 		"applications remove": "shop", "certificates import": writeCertificate(t), "certificates names remove": "api.example.com",
 		"backup delete": "latest", "backup restore": "latest -n shop --pvc data",
 		"dns host remove": "nas.example.com", "dns stub remove": "corp.example.com", "import": "--kubeconfig kubeconfig",
 		"fencing fence": "a", "member remove": "a", "member replace": "a --with b", "networks add": "ipv6", "networks expand": "10.240.0.0/12",
 		"node power cycle": "a", "node power off": "a", "readdress": "192.0.2.1=192.0.2.2", "supply remove": "shop", "token delete": "abc123",
+		"storage connect": "192.0.2.1 --pool rbd --keyring " + keyring, "storage disk add": "a /dev/sdb", "storage disk remove": "1", "storage enable": "a b c",
 	}
 	refuseInScripts := []string{"backup delete", "backup restore", "certificates retire", "fencing fence", "import", "import start", "poweroff"}
 	// These commands use systemd or fixed paths, so a unit test must not run them.

@@ -48,9 +48,9 @@ command installs Ceph's client on all nodes. Run it again to change the key.`,
 				"The cluster is connected to Ceph: see `kubectl get storageclasses`.")
 		},
 	})
-	c.Flags().StringVar(&keyring, "keyring", "", "the `file` with the user and its key, as written by \"ceph auth get\"")
-	c.Flags().StringVar(&request.BlockPool, "pool", "", "the `name` of the RBD pool for the class replicated")
-	c.Flags().StringVar(&request.FileSystem, "file-system", "", "the `name` of the CephFS file system for the class shared")
+	c.Flags().StringVar(&keyring, "keyring", "", "the file with the user and its key, as written by \"ceph auth get\"")
+	c.Flags().StringVar(&request.BlockPool, "pool", "", "the name of the RBD pool for the class replicated")
+	c.Flags().StringVar(&request.FileSystem, "file-system", "", "the name of the CephFS file system for the class shared")
 	c.Flags().BoolVar(&request.TakeOver, "take-over", false, "use a Ceph cluster whose earlier Tripod cluster is gone")
 	cli.CompleteFlag(c, "keyring", cli.Files)
 	cli.CompleteFlag(c, "pool", cli.Values())

@@ -69,7 +69,7 @@ refused. For a trial, DEVICE can be a sparse file of at least 5 GiB.`,
 				fmt.Sprintf("Ceph will use all of %s on %s, and %s of that node's memory.", args[1], args[0], disks.Bytes(bytes.Value())), "The disk is in use.")
 		},
 	})
-	c.Flags().StringVar(&memory, "memory", "4Gi", "the `size` of the memory for the disk's daemon, which the node reserves; at least 1Gi")
+	c.Flags().StringVar(&memory, "memory", "4Gi", "the memory for the disk's daemon, which the node reserves; at least 1Gi")
 	cli.CompleteFlag(c, "memory", cli.Values())
 	return c
 }

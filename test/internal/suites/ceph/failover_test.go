@@ -47,14 +47,9 @@ func instance(t *testing.T, via testbed.Host) (types.UID, testbed.Host) {
 
 // makeActive moves the active metadata server to a host.
 func makeActive(t *testing.T, h testbed.Host) {
-	testbed.Await(t, "the active metadata server is on "+h.Name(), func() error {
-		state, err := h.Try("ceph mds stat", "up:active", "2 up:standby")
-		if err == nil && !strings.Contains(state, "0="+h.Name()+"=") {
-			_, err = h.Try("ceph mds fail shared:0")
-			err = fmt.Errorf("got %s; the failover returned %v", state, err)
-		}
-		return err
-	})
+	h.Run(t, "ceph config set mds."+h.Name()+" mds_join_fs shared")
+	h.Await(t, "ceph mds stat", "0="+h.Name()+"=up:active", "2 up:standby")
+	h.Run(t, "ceph config rm mds."+h.Name()+" mds_join_fs")
 }
 
 // checkOldInstanceWroteNothing compares the old instance's log with the copy that the new one made at its start.
