@@ -97,8 +97,12 @@ func TestMinorUpgrade_PeerEmulatesUntilFinished(t *testing.T) {
 	checkServes := func(minor string) {
 		t.Helper()
 		await("a Job is created", func() error {
-			return create("/apis/batch/v1/namespaces/default/jobs", `{"metadata": {"name": "v`+minor+`"},
+			err := create("/apis/batch/v1/namespaces/default/jobs", `{"metadata": {"name": "v`+minor+`"},
 			"spec": {"template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "web"}]}}}}`)
+			if apierrors.IsAlreadyExists(err) { // An attempt that timed out has taken effect.
+				return nil
+			}
+			return err
 		})
 		await("the scheduler has tried the Job's pod", func() error {
 			pods, err := client.CoreV1().Pods("default").List(ctx, metav1.ListOptions{LabelSelector: "job-name=v" + minor})
