@@ -26,8 +26,9 @@ const (
 	RaiseMemoryScript = "sed -i 's/memory: 2Gi/memory: " + Memory + "/' /etc/noded/noded.yaml; systemctl restart noded"
 )
 
-// IgnoreLowSpaceScript silences the monitors' warning about this machine's disk, which the hosts share.
-const IgnoreLowSpaceScript = "ceph config set mon mon_data_avail_warn 1"
+// AdaptScript silences the monitors' warning about this machine's disk, which the hosts share. It also removes the pauses
+// in the recovery of an OSD on a file, which Ceph takes for a hard disk.
+const AdaptScript = "ceph config set mon mon_data_avail_warn 1; ceph config set osd osd_recovery_sleep_hdd 0"
 
 // BuildBundle replaces the hosts' repository with a bundle that has Ceph, also for virtual machines with Debian 13.
 // Use it as the testbed's BeforeBoot.
@@ -57,7 +58,7 @@ func Enable(bed *testbed.Testbed) error {
 			return err
 		}
 	}
-	if _, err := hosts[0].Try(EnableCommand(bed) + "; " + IgnoreLowSpaceScript); err != nil {
+	if _, err := hosts[0].Try(EnableCommand(bed) + "; " + AdaptScript); err != nil {
 		return err
 	}
 	for _, h := range hosts {

@@ -21,7 +21,7 @@ func testEnable(t *testing.T) {
 		operator.AwaitEqual(t, "kubectl get node -o jsonpath={.status.capacity.memory} "+h.Name(), cephsite.Memory)
 	}
 	t.Log(operator.Run(t, cephsite.EnableCommand(bed)))
-	operator.Run(t, cephsite.IgnoreLowSpaceScript)
+	operator.Run(t, cephsite.AdaptScript)
 	operator.ExpectFailure(t, "controld storage", "volumes on Ceph wait")
 
 	bed.Host(2).Run(t, "truncate -s 5G /root/used /root/raw; mkfs.ext4 -q -L photos /root/used; echo data | dd of=/root/raw conv=notrunc status=none")
