@@ -94,7 +94,7 @@ func testOneWriter(t *testing.T, c *cephtest.Cluster) {
 }
 
 func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
-	ctx, a := t.Context(), attachment("registering", "a")
+	ctx, a, blocks := t.Context(), attachment("registering", "a"), lastingBlocks(t, c)
 	must(t, c.BlockPool.Create(ctx, a.Volume, mib, nil))
 	access, err := c.BlockPool.Grant(ctx, a)
 	must(t, err)
@@ -103,7 +103,6 @@ func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
 		t.Error("Register has succeeded after the attachment was revoked")
 	}
 	// The node may never return, so its revoked attachment does not keep the volume. Its client must stay shut out.
-	blocks := lastingBlocks(t, c)
 	must(t, c.BlockPool.Delete(ctx, a.Volume))
 	wantLastingBlocks(t, c, blocks+1)
 }
