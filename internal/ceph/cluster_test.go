@@ -64,12 +64,12 @@ func twice(t *testing.T, operation func() error) {
 	must(t, operation())
 }
 
-// interleave runs operation, and calls meanwhile when it has run a program with the given argument.
+// interleave runs operation, and calls meanwhile when it has first run a program with the given argument.
 func interleave(t *testing.T, program, argument string, operation func() error, meanwhile func()) error {
 	dir := t.TempDir()
 	script := fmt.Sprintf(`#!/bin/sh
 /usr/bin/%s "$@" || exit
-case " $* " in *" %s "*) mkdir "$0.paused" 2>/dev/null && while [ -e "$0.paused" ]; do sleep 0.05; done ;; esac
+case " $* " in *" %s "*) mkdir "$0.once" 2>/dev/null && mkdir "$0.paused" && while [ -e "$0.paused" ]; do sleep 0.05; done ;; esac
 exit 0`, program, argument)
 	must(t, os.WriteFile(dir+"/"+program, []byte(script), 0o700))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
