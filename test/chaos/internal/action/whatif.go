@@ -44,8 +44,10 @@ func (r *Runner) checkWhatif(ctx context.Context, step schedule.Step) error {
 	}
 	for _, host := range report.Hosts {
 		for _, pod := range host.Pods {
-			needsFencing := pod.Name == workload.SingletonPod && !drain && pod.PreemptedBy == ""
-			if pod.Outcome == "Moves" && (pod.To == host.Name || pod.Owner == "StatefulSet/ledger" || pod.Owner == "DaemonSet/client" || needsFencing && !host.Fenced) {
+			isLedger := pod.Owner == "StatefulSet/ledger"
+			tiedToHost := isLedger && !r.driver.Ceph || pod.Owner == "DaemonSet/client"
+			needsFencing := (pod.Name == workload.SingletonPod || isLedger) && !drain && pod.PreemptedBy == ""
+			if pod.Outcome == "Moves" && (pod.To == host.Name || tiedToHost || needsFencing && !host.Fenced) {
 				return fmt.Errorf("controld whatif predicts the impossible move of pod %s from %s to %s", pod.Name, host.Name, pod.To)
 			}
 		}

@@ -19,3 +19,13 @@ func TestCheckWhatif_RejectsImpossibleMoves(t *testing.T) {
 		expectError(t, pod, r.checkWhatif(t.Context(), schedule.Step{Argument: "failure"}), want)
 	}
 }
+
+func TestCheckWhatif_LedgerOnCephMovesOnlyFromFencedHost(t *testing.T) {
+	for fenced, want := range map[string]string{"true": "", "false": "impossible move"} {
+		r := fakeRunner(func(int, string) (string, error) {
+			return `{"hosts": [{"name": "a", "fenced": ` + fenced + `, "pods": [{"outcome": "Moves", "owner": "StatefulSet/ledger", "to": "b"}]}, {}, {}]}`, nil
+		})
+		r.driver.Ceph = true
+		expectError(t, "fenced: "+fenced, r.checkWhatif(t.Context(), schedule.Step{Argument: "failure"}), want)
+	}
+}

@@ -66,7 +66,7 @@ func (s *apiSample) addVolumes(ctx context.Context, d *driver.Driver) error {
 	for _, pv := range list.Items {
 		s.addToDeletionCheck("PersistentVolume/"+pv.Name, pv.ObjectMeta)
 		s.HostResourceOwners = append(s.HostResourceOwners, pv.Name)
-		if pv.Spec.ClaimRef != nil && pv.Spec.NodeAffinity != nil {
+		if pv.Spec.ClaimRef != nil && pv.Spec.NodeAffinity != nil && !d.Ceph { // Every node can use a volume on Ceph.
 			s.nodeByPVC[pv.Spec.ClaimRef.Name] = pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0]
 		}
 	}

@@ -15,6 +15,7 @@ cat /proc/[0-9]*/cgroup 2>/dev/null | grep -oE "pod$uid" | report process "$uid"
 grep -oE "/pods/$uid" /proc/mounts | report mount "$uid"
 ls /var/lib/noded/pods /var/lib/kubelet/pods 2>/dev/null | report directory "$uid"
 ls /var/lib/noded/disks/volumes 2>/dev/null | report 'volume image' "pvc-$uid"
+cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\0' '\n' | grep -e '^--client-mountpoint=' | report 'Ceph client' "pvc-$uid"
 # All hosts share the kernel's loop devices. This host's are on files of its own root file system.
 echo "$loops" | grep "^ *$(stat -c %Hd:%Ld /etc/hostname) " | report 'loop device' "pvc-$uid"
 
