@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -57,8 +58,13 @@ func (c Client) Options() []string {
 func FindPrograms() error { return hosttool.Tool{Name: "ceph", Package: "ceph-common"}.Find() }
 
 func (c Client) run(ctx context.Context, program string, args ...string) (string, error) {
-	out, err := hosttool.Tool{Name: program, Package: "ceph-common", Input: string(c.Key)}.Run(ctx, append(c.Options(), args...)...)
+	start := commandLine(program)
+	out, err := hosttool.Tool{Name: start[0], Package: "ceph-common", Input: string(c.Key)}.Run(ctx, slices.Concat(start[1:], c.Options(), args)...)
+	if err != nil && ctx.Err() != nil {
+		return out, fmt.Errorf("%s did not finish in time: %w", program, ctx.Err())
+	}
 	if exit, ok := errors.AsType[*hosttool.ExitError](err); ok {
+		exit.Name = program
 		exit.Output = strings.TrimSuffix(exit.Output, out) // The standard output may hold keys.
 	}
 	return out, err

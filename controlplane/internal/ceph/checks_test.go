@@ -91,6 +91,7 @@ func TestWarnings_SayWhetherVolumesWait(t *testing.T) {
 		"a failed disk": {status("OSD_DOWN", false, 0), nil, "ceph-unhealthy"},
 		"a full disk":   {status("OSD_FULL", false, 0), nil, "ceph-unavailable"},
 		"little space":  {status("OSD_DOWN", true, 71), nil, "ceph-filling-up"},
+		"no disk":       {ceph.Status{}, nil, "ceph-unavailable"},
 		"no quorum":     {ceph.Status{}, context.DeadlineExceeded, "ceph-unavailable"},
 	} {
 		got := ""

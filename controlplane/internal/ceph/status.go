@@ -48,6 +48,9 @@ func warningsOf(c connection, s ceph.Status, err error) (warnings []health.Warni
 			warnings = append(warnings, health.Newf(health.CephUnhealthy, "", "Ceph reports: %s (%s)", check.Summary.Message, code))
 		}
 	}
+	if _, reported := s.Health.Checks["TOO_FEW_OSDS"]; s.Usage.Total == 0 && !reported { // A new manager needs some time to report it.
+		warnings = append(warnings, health.Newf(health.CephUnavailable, "", "volumes on Ceph wait: Ceph has no disk yet"))
+	}
 	if used, total := s.Usage.Used, s.Usage.Total; total > 0 && used/(total/100+1) >= fillingUpPercent {
 		warnings = append(warnings, health.Newf(health.CephFillingUp, "", "Ceph's disks are %d%% full, and writes stop when one of them reaches 95%%", used/(total/100+1)))
 	}
