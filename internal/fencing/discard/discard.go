@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	abortInterval = 50 * time.Millisecond
-	retryInterval = 250 * time.Millisecond
+	abortInterval    = 50 * time.Millisecond
+	maxAbortInterval = time.Second
+	retryInterval    = 250 * time.Millisecond
 )
 
 // Plan says what to discard. Its functions are called again after an error.
@@ -96,12 +97,19 @@ func (p Plan) stopProcesses(ctx context.Context) error {
 	for _, v := range p.Volumes {
 		go v.shutDownFileSystem() // It blocks until the disk's requests fail.
 		aborts.Go(func() {
-			for delay.Sleep(ctx, abortInterval) {
+			for pause := abortInterval; delay.Sleep(ctx, pause); {
+				began := time.Now()
 				_ = p.abortRequests(ctx, v) // dropWrites reports a lasting error.
+				pause = pauseAfterAbort(time.Since(began))
 			}
 		})
 	}
 	return p.retry(ctx, "stop the processes", p.Stop)
+}
+
+// pauseAfterAbort leaves most of a slow or busy CPU to the container runtime, which must stop the processes meanwhile.
+func pauseAfterAbort(took time.Duration) time.Duration {
+	return min(max(abortInterval, 20*took), maxAbortInterval)
 }
 
 func (p Plan) retry(ctx context.Context, step string, attempt func(context.Context) error) error {

@@ -99,7 +99,7 @@ func testRBDFailover(t *testing.T) {
 	operator := bed.Host(1)
 	guest(1).up(t)
 	guest(2).up(t)
-	operator.Run(t, "controld fencing enable --lease-time 20s")
+	operator.Run(t, "controld fencing enable --lease-time 40s")
 	writers := startDatabaseWith(t, 15*time.Second, "CLASS", "replicated", "# PLACEMENT", onGuests)
 	for _, fault := range []struct{ inject, repair string }{{"cut", "heal"}, {"freeze", "thaw"}, {"kill", "up"}} {
 		awaitGuestsArmed(t)
