@@ -26,9 +26,11 @@ func (g guest) Name() string {
 }
 
 // do runs test/guest/host. Ceph is on the disk from the start, because installing it under emulation takes too long.
+// A watchdog would reset a thawed guest before its old instance could write.
 func (g guest) do(t *testing.T, args ...string) string {
 	t.Helper()
-	return bed.Local(t, fmt.Sprintf(`GUEST_NUMBER=%d GUEST_MEMORY=3G GUEST_DATA_DISK=6G GUEST_SETTINGS='labels: {guest: "yes"}' GUEST_IMAGES=$TRIPOD_STATE/images/postgres.tar \
+	return bed.Local(t, fmt.Sprintf(`GUEST_NUMBER=%d GUEST_MEMORY=3G GUEST_DATA_DISK=6G GUEST_IMAGES=$TRIPOD_STATE/images/postgres.tar \
+  GUEST_SETTINGS='{labels: {guest: "yes"}, fencing: {watchdog: none}}' \
   GUEST_PACKAGES='ceph-common ceph-fuse ceph-mon ceph-mgr ceph-mds ceph-osd ceph-volume' exec test/guest/host "$@"`, g), args...)
 }
 
