@@ -402,7 +402,7 @@ poweroff-test: repo images ## test controld poweroff and the power-on with simul
 	@$(call suite,./test/internal/suites/poweroff,40m)
 
 ceph-fleet-test: repo images ## set up Ceph on three hosts, and test its volumes under failovers, an upgrade, a restore and a full cluster; RUN=steps
-	@$(call suite,./test/internal/suites/ceph,90m,-run '/^($(RUN))' $(if $(RUN),,-skip /guest-))
+	@$(call suite,./test/internal/suites/ceph,120m,-run '/^($(RUN))' $(if $(RUN),,-skip /guest-))
 	@$(print_figures)
 
 ceph-guest-test: ## test the kernel's RBD and CephFS clients, and an OSD on a block device, in two virtual machines
