@@ -3,12 +3,15 @@
 package ceph_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephtest"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // readCapture follows the protocol of a node that backs up a volume.
@@ -64,8 +67,23 @@ func testCapture(t *testing.T, c *cephtest.Cluster, volumes ceph.Volumes, kind s
 	must(t, volumes.Delete(ctx, s.Volume))
 	reader.close()
 	twice(t, func() error { return volumes.DeleteCapture(ctx, s) })
-	left := c.Run(t, "rbd", "namespace", "ls", c.BlockPool.Name) + c.Run(t, "ceph", "fs", "subvolume", "ls", c.FileSystem.Name, "tripod") + c.Run(t, "ceph", "auth", "ls")
-	if strings.Contains(left, s.Volume) || strings.Contains(left, s.Name) {
-		t.Errorf("Ceph still has a namespace, subvolume or user of %s, want none", s)
+	all, err := c.Admin.Attachments(ctx)
+	must(t, err)
+	for a, revoked := range all {
+		if revoked && (a.Volume == s.Volume || a.Volume == s.Name) { // The node does this.
+			must(t, c.Admin.Release(ctx, a, true))
+		}
 	}
+	list := []string{"rbd", "namespace", "ls", c.BlockPool.Name}
+	if _, shared := volumes.(ceph.FileSystem); shared {
+		list = []string{"ceph", "fs", "subvolume", "ls", c.FileSystem.Name, "tripod"}
+	}
+	poll.UntilNoError(t, cephtest.Timeout, "Ceph has nothing left of the volume and its capture", func() error {
+		for line := range strings.Lines(c.Run(t, list[0], list[1:]...) + c.Run(t, "ceph", "auth", "ls")) {
+			if strings.Contains(line, s.Volume) || strings.Contains(line, s.Name) {
+				return fmt.Errorf("got %s", line)
+			}
+		}
+		return nil
+	}, poll.Every(time.Second))
 }

@@ -31,7 +31,8 @@ var Hosts = []string{"host1", "host2", "host3"}
 
 const monitorAddress = "127.0.0.1:3300"
 
-// Ceph's timeouts for silent daemons are longer than any test, so a failover shows that Ceph was told.
+// Ceph's timeouts for silent daemons are longer than any test, so a failover shows that Ceph was told. The read leases
+// are a share of such a timeout, and last about as long as on real hosts.
 const configuration = `[global]
 fsid = %[1]s
 mon host = v2:%[2]s
@@ -53,6 +54,7 @@ bluestore block size = 2147483648
 osd pool default pg num = 8
 osd pool default pg autoscale mode = off
 osd heartbeat grace = 3600
+osd pool default read lease ratio = 0.002
 mds beacon grace = 3600
 `
 
