@@ -1,6 +1,7 @@
 package check
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -274,7 +275,7 @@ func TestRecovery_NeedsTheLatestProbeToSucceed(t *testing.T) {
 
 func TestWorkloadsRan_DetectsMissingObservations(t *testing.T) {
 	var resources []history.HostResource
-	for _, kind := range resourceKinds {
+	for _, kind := range slices.Concat(commonKinds, localVolumeKinds) {
 		resources = append(resources, history.HostResource{Kind: kind})
 	}
 	h := &history.History{

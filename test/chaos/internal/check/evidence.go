@@ -1,6 +1,10 @@
 package check
 
-import "github.com/tripod-cluster/tripod/test/chaos/internal/history"
+import (
+	"slices"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
 
 // ObservationCount is the number of observations of one kind.
 type ObservationCount struct {
@@ -8,8 +12,13 @@ type ObservationCount struct {
 	Number int
 }
 
-// resourceKinds are the kinds that observe/resources.sh reports.
-var resourceKinds = []string{"process", "mount", "directory", "volume image", "loop device", "network namespace", "address", "rule"}
+// These are the kinds that observe/resources.sh reports. A run has either local volumes or volumes on Ceph.
+var (
+	commonKinds      = []string{"process", "mount", "directory", "network namespace", "address", "rule"}
+	localVolumeKinds = []string{"volume image", "loop device"}
+)
+
+const cephClientKind = "Ceph client"
 
 // CountObservations counts the observations on which the invariants rest.
 func CountObservations(h *history.History) []ObservationCount {
@@ -47,7 +56,11 @@ func CountObservations(h *history.History) []ObservationCount {
 		{"API samples", len(h.APISamples)}, {"client probes", probes},
 		{"ARP samples", arps}, {"status commands", len(h.StatusCommandRuns)},
 	}
-	for _, kind := range resourceKinds {
+	volumeKinds := localVolumeKinds
+	if resources[cephClientKind] > 0 {
+		volumeKinds = []string{cephClientKind}
+	}
+	for _, kind := range slices.Concat(commonKinds, volumeKinds) {
 		counts = append(counts, ObservationCount{kind + " samples", resources[kind]})
 	}
 	return counts
