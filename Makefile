@@ -405,7 +405,7 @@ ceph-fleet-test: repo images ## set up Ceph on three hosts, and test its volumes
 	@$(call suite,./test/internal/suites/ceph,120m,-run '/^($(RUN))' $(if $(RUN),,-skip /guest-))
 	@$(print_figures)
 
-ceph-guest-test: ## test the kernel's RBD and CephFS clients, and an OSD on a block device, in two virtual machines
+ceph-guest-test: ## test the kernel's RBD and CephFS clients, and an OSD on a block device, in two virtual machines; needs two idle CPUs
 	@$(MAKE) ceph-fleet-test RUN='enable|guest-'
 
 fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on; RUN=pattern; SHORT=1: one cable cut
