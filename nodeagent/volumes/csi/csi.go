@@ -294,7 +294,7 @@ func (m *Volumes) Release(ctx context.Context, uid types.UID) error {
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, unstageWaitTimeout)
 	defer cancel()
-	if !m.unstageUnused(waitCtx) {
+	if len(m.unstageUnused(waitCtx)) > 0 {
 		select {
 		case m.retryUnstage <- struct{}{}:
 		default:
@@ -316,7 +316,7 @@ func (m *Volumes) Run(ctx context.Context) {
 	pause := unstageInitialBackoff
 	for {
 		next := unstageMaxBackoff
-		if m.unstageUnused(ctx) {
+		if len(m.unstageUnused(ctx)) == 0 {
 			pause = unstageInitialBackoff
 		} else {
 			next, pause = pause, min(2*pause, unstageMaxBackoff)

@@ -65,7 +65,7 @@ func TestMount_SurvivesRestarts(t *testing.T) {
 		t.Errorf("got %d publish calls, want 1", n)
 	}
 	r.restartNoded()
-	if !r.unstageUnused(t.Context()) || r.callCount("NodeUnstageVolume", "v") > 0 {
+	if len(r.unstageUnused(t.Context())) > 0 || r.callCount("NodeUnstageVolume", "v") > 0 {
 		t.Error("a volume in use was unstaged after a restart")
 	}
 	r.mustReleasePodVolumes("a")

@@ -241,7 +241,7 @@ func (r *fixture) leftoverPaths() []string {
 
 func (r *fixture) expectCleanedUp() {
 	r.t.Helper()
-	poll.Until(r.t, 20*time.Second, "all volume files and mounts are removed", func() bool { return r.unstageUnused(r.t.Context()) && len(r.leftoverPaths()) == 0 })
+	poll.Until(r.t, 20*time.Second, "all volume files and mounts are removed", func() bool { return len(r.unstageUnused(r.t.Context())) == 0 && len(r.leftoverPaths()) == 0 })
 	if l := r.leftoverPaths(); len(l) > 0 {
 		r.t.Errorf("got leftovers %v, want none", l)
 	}

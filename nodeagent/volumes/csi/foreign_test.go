@@ -39,7 +39,7 @@ func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 		t.Errorf("got pods %v, want none", pods)
 	}
 	r.mustReleasePodVolumes("a")
-	if !r.unstageUnused(t.Context()) {
+	if len(r.unstageUnused(t.Context())) > 0 {
 		t.Error("unstageUnused reported remaining work, want none")
 	}
 	if n := r.callCount("NodeUnpublishVolume", "v") + r.callCount("NodeUnstageVolume", "v"); n > 0 {

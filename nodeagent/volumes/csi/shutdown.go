@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
@@ -28,10 +32,19 @@ func (m *Volumes) Flush(ctx context.Context, uid types.UID) error {
 	return errors.Join(errs...)
 }
 
-// UnstageUnused implements kind.Stager.
+// UnstageUnused implements kind.Stager. It waits for a driver that is still busy with a volume, such as one that writes
+// its cache after the unmount.
 func (m *Volumes) UnstageUnused(ctx context.Context) error {
-	if !m.unstageUnused(ctx) {
-		return errors.New("a CSI volume that no pod uses is still staged")
+	for {
+		errs := m.unstageUnused(ctx)
+		if len(errs) == 0 {
+			return nil
+		}
+		if !slices.ContainsFunc(errs, isOperationPending) || !delay.Sleep(ctx, unstageInitialBackoff) {
+			return fmt.Errorf("a CSI volume that no pod uses is still staged: %w", errors.Join(errs...))
+		}
 	}
-	return nil
 }
+
+// isOperationPending recognizes the code that the CSI specification defines for "operation pending for volume".
+func isOperationPending(err error) bool { return status.Code(err) == codes.Aborted }

@@ -290,22 +290,17 @@ func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 	return sortedVolumeNames(names), nil
 }
 
-// unstageUnused unstages the volumes that no pod uses or needs. It reports whether all of them were unstaged.
-func (m *Volumes) unstageUnused(ctx context.Context) bool {
+// unstageUnused unstages the volumes that no pod uses or needs. It logs and returns the errors of those that stay staged.
+func (m *Volumes) unstageUnused(ctx context.Context) (errs []error) {
 	all, err := m.listStagedVolumes()
+	var used map[string]bool
+	if err == nil && len(all) > 0 {
+		used, err = m.volumeKeysInUse()
+	}
 	if err != nil {
 		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
-		return false
+		return []error{err}
 	}
-	if len(all) == 0 {
-		return true
-	}
-	used, err := m.volumeKeysInUse()
-	if err != nil {
-		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
-		return false
-	}
-	ok := true
 	for _, s := range all {
 		if used[s.volumeKey()] {
 			continue
@@ -323,13 +318,13 @@ func (m *Volumes) unstageUnused(ctx context.Context) bool {
 			return m.unstage(ctx, s)
 		})
 		if err != nil {
-			ok = false
+			errs = append(errs, err)
 			if ctx.Err() == nil {
 				m.cfg.Log.Warn("cannot unstage an unused CSI volume; will retry", "driver", s.record[keyDriverName], "volume", s.record[keyVolumeHandle], "err", err)
 			}
 		}
 	}
-	return ok
+	return errs
 }
 
 // volumeKeysInUse returns the keys of the volumes that pods use, may use or are waiting for.

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
+	"github.com/tripod-cluster/tripod/test/csidriver"
 )
 
 func (r *fixture) requireNoError(err error) {
@@ -137,6 +138,21 @@ func TestUnmountStorage_UnstagesAndPrepareMountsAgain(t *testing.T) {
 	}
 	r.requireNoError(m.Release(t.Context(), pod.UID))
 	r.expectCleanedUp()
+}
+
+func TestUnstageUnused_WaitsOnlyForAPendingOperation(t *testing.T) {
+	for fault, wantError := range map[csidriver.Fault]bool{"Aborted": false, "Internal": true} {
+		r := newFixture(t)
+		v := r.newPodVolume("a", "v")
+		r.mustMountVolume(v)
+		r.requireNoError(r.driver.Fail("NodeUnstageVolume", fault))
+		r.requireNoError(r.Release(t.Context(), v.Pod.UID))
+		r.requireNoError(r.driver.Fail("NodeUnstageVolume", fault))
+		if err := r.UnstageUnused(t.Context()); (err != nil) != wantError {
+			t.Errorf("%s: got %v, want an error: %v", fault, err, wantError)
+		}
+		r.expectCleanedUp()
+	}
 }
 
 func TestUnmountStorage_FlushesWithoutTheDriver(t *testing.T) {

@@ -17,7 +17,12 @@ const (
 	// flushWait is how long a client may take to exit before the node asks whether it still can write.
 	flushWait        = 3 * time.Second
 	exitPollInterval = 100 * time.Millisecond
+	// takeDownWait is how long a reset waits for all clients. It covers the failover of a metadata server.
+	takeDownWait = 2 * time.Minute
 )
+
+// errStillWriting means that a later disconnect may succeed. A client writes its cache only after the unmount.
+var errStillWriting = errors.New("is still writing to Ceph")
 
 // mountSpec says how to use a replicated volume. A shared one needs none.
 type mountSpec struct {
@@ -81,7 +86,7 @@ func (s *attachments) disconnect(ctx context.Context, a *attachment) error {
 		killed = true
 	}
 	if !await(ctx, gone) {
-		return fmt.Errorf("the client of the volume %s is still writing to Ceph: see `controld storage`", a.Volume)
+		return fmt.Errorf("the client of the volume %s %w: see `controld storage`", a.Volume, errStillWriting)
 	}
 	return errors.Join(os.RemoveAll(fuse.socket), s.end(a, !killed))
 }
@@ -117,9 +122,13 @@ func (s *attachments) check(ctx context.Context, a *attachment) error {
 // TakeDown disconnects all volumes. The pods and noded must already be stopped.
 func TakeDown(ctx context.Context) error {
 	s := &attachments{dir: runtimeDir}
-	all, err := s.list()
-	for i := range all {
-		err = errors.Join(err, s.disconnect(ctx, &all[i]))
+	for deadline := time.Now().Add(takeDownWait); ; {
+		all, err := s.list()
+		for i := range all {
+			err = errors.Join(err, s.disconnect(ctx, &all[i]))
+		}
+		if !errors.Is(err, errStillWriting) || ctx.Err() != nil || time.Now().After(deadline) {
+			return err
+		}
 	}
-	return err
 }

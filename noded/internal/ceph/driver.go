@@ -51,6 +51,9 @@ func (d *driver) withTarget(ctx context.Context, target string, f func(*attachme
 			err = f(a)
 		}
 	}
+	if errors.Is(err, errStillWriting) {
+		return status.Error(codes.Aborted, err.Error()) // A shutdown waits for this code.
+	}
 	if _, isStatus := status.FromError(err); !isStatus {
 		return status.Error(codes.Unavailable, err.Error())
 	}
