@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -104,18 +105,29 @@ func checkRemoval(removed ceph.Disk, all []ceph.Disk) error {
 	if removed.Host == "" { // It has never started.
 		return nil
 	}
-	free := map[string]int64{}
+	usable, used, totalUsed := map[string]int64{}, map[string]int64{}, int64(0)
 	for _, d := range all {
+		used[d.Host] += d.UsedBytes
+		totalUsed += d.UsedBytes
 		if d.ID != removed.ID && d.Up && d.In {
-			free[d.Host] += d.Bytes/100*backfillFullPercent - d.UsedBytes
+			usable[d.Host] += d.Bytes / 100 * backfillFullPercent
 		}
 	}
-	if len(free) < copies {
-		return fmt.Errorf("without the disk %d, only %d hosts would have a working disk, but Ceph keeps %d copies: add the new disk first", removed.ID, len(free), copies)
+	if len(usable) < copies {
+		return fmt.Errorf("without the disk %d, only %d hosts would have a working disk, but Ceph keeps %d copies: add the new disk first", removed.ID, len(usable), copies)
 	}
-	// With three hosts, a copy can move only within its host.
-	if own, stays := free[removed.Host]; stays && len(free) == copies && own < removed.UsedBytes {
-		return fmt.Errorf("the other disks of %s lack the space for the %s on the disk %d: add the new disk first", removed.Host, disks.Bytes(removed.UsedBytes), removed.ID)
+	if len(usable) > copies {
+		return nil
+	}
+	// Each of three hosts holds one copy of everything.
+	for _, name := range slices.Sorted(maps.Keys(usable)) {
+		needed := totalUsed / copies
+		if name == removed.Host {
+			needed = max(needed, used[name])
+		}
+		if usable[name] < needed {
+			return fmt.Errorf("without the disk %d, the disks of %s would lack the space for %s of data: add a disk there first", removed.ID, name, disks.Bytes(needed))
+		}
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func (m *Manager) planEnable(ctx context.Context, nodes []string) (c connection,
 	if c, err = m.connection(); err != nil && !errors.Is(err, errNotConnected) {
 		return c, nil, err
 	}
-	isNew, minRelease, monitors := err != nil, oldestRelease, map[string]netip.AddrPort{}
+	isNew, minRelease := err != nil, oldestRelease
 	if !isNew && !c.SetUpByTripod {
 		return c, nil, errors.New("the cluster is connected to a Ceph cluster that Tripod has not set up: manage that with its own tools, or run `controld storage disconnect`")
 	}
@@ -88,9 +88,9 @@ func (m *Manager) planEnable(ctx context.Context, nodes []string) (c connection,
 		if err != nil {
 			return c, nil, err
 		}
-		hosts, monitors[cephapi.HostOf(name)] = append(hosts, h), netip.AddrPortFrom(h.address, cephapi.MonitorPort)
+		hosts = append(hosts, h)
 	}
-	switch {
+	switch monitors := monitorAddresses(hosts); {
 	case isNew:
 		c = connection{
 			FSID: string(uuid.NewUUID()), Monitors: monitors, Hosts: slices.Sorted(maps.Keys(monitors)), User: "admin", Key: string(ceph.NewKey()),
@@ -99,6 +99,9 @@ func (m *Manager) planEnable(ctx context.Context, nodes []string) (c connection,
 	case c.MonitorKey != "" && !maps.Equal(monitors, c.Monitors):
 		return c, nil, fmt.Errorf("the setup of Ceph has begun on %s: run the command for those nodes", strings.Join(c.Hosts, ", "))
 	case c.MonitorKey == "":
+		if err := ceph.FindPrograms(); err != nil {
+			return c, nil, fmt.Errorf("%w, or run this command on another peer", err)
+		}
 		attempt, cancel := context.WithTimeout(ctx, connectTimeout)
 		defer cancel()
 		current, err := c.client().MonitorMap(attempt)
@@ -159,57 +162,6 @@ func (m *Manager) createMonitors(ctx context.Context, c *connection, hosts []hos
 	}
 	c.MonitorKey = ""
 	return m.save(ctx, c)
-}
-
-// replaceMonitors changes one monitor at a time. It removes those that are down or must move first, and those that run
-// last, so that the quorum never depends on a new monitor.
-func (m *Manager) replaceMonitors(ctx context.Context, c *connection, hosts []host, report progress) error {
-	status, err := c.status(ctx)
-	if err != nil {
-		return err
-	}
-	remove := func(last bool) error {
-		for name, address := range c.Monitors {
-			i := slices.IndexFunc(hosts, func(h host) bool { return cephapi.HostOf(h.node.Name) == name })
-			if i >= 0 && hosts[i].address == address.Addr() || last != (i < 0 && slices.Contains(status.Quorum, name)) {
-				continue
-			}
-			report("Removing the monitor of " + name + ".")
-			if err := c.client().RemoveMonitor(ctx, name); err != nil {
-				return err
-			}
-			delete(c.Monitors, name)
-			m.retire(ctx, name, cephapi.RetireRequest{FSID: c.FSID}, report)
-		}
-		return m.refresh(ctx)
-	}
-	if err := remove(false); err != nil {
-		return err
-	}
-	key, err := c.client().KeyOf(ctx, "mon.")
-	if err != nil {
-		return err
-	}
-	for _, h := range hosts {
-		name := cephapi.HostOf(h.node.Name)
-		_, isMember := c.Monitors[name]
-		if isMember && slices.Contains(status.Quorum, name) {
-			continue
-		}
-		report("Starting the monitor of " + name + ".")
-		c.Monitors[name] = netip.AddrPortFrom(h.address, cephapi.MonitorPort)
-		config := c.configFor(h)
-		if config.MonitorKey, config.NewMonitor = string(key), !isMember; c.User == "admin" {
-			config.AdminKey = c.Key
-		}
-		if _, err := callNode(ctx, m, h.node, cephapi.ConfigureRoute, config); err != nil {
-			return err
-		}
-		if err := errors.Join(awaitQuorum(ctx, *c, name), m.refresh(ctx)); err != nil {
-			return err
-		}
-	}
-	return remove(true)
 }
 
 func awaitQuorum(ctx context.Context, c connection, monitors ...string) error {
