@@ -15,7 +15,8 @@ def send(cluster, words, output_format):
         return errno.EINVAL, b"", "invalid command"
     if output_format:
         command["format"] = output_format
-    return ceph_argparse.json_command(cluster, argdict=command)
+    code, output, message = ceph_argparse.json_command(cluster, argdict=command)
+    return min(code, 0), output, message
 
 
 try:
