@@ -149,6 +149,11 @@ func (c *chaosRun) tearDown(ctx context.Context) error {
 	if err := workload.Remove(ctx, c.driver); err != nil {
 		return err
 	}
+	if c.driver.Ceph {
+		if err := driver.Retry(ctx, c.driver.CheckCephUnused); err != nil {
+			return err
+		}
+	}
 	return c.awaitSettled(ctx, c.observer.SampleResources)
 }
 

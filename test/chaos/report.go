@@ -44,6 +44,7 @@ func runAndReport(ctx context.Context, d *driver.Driver, s schedule.Schedule) (e
 	driver.Logf("seed %d, %d steps, results in %s", s.Seed, len(s.Steps), dir)
 
 	run := &chaosRun{schedule: s, driver: d, recorder: history.NewRecorder()}
+	run.recorder.WithHistory(func(h *history.History) { h.VolumesOnCeph = s.Topology.Ceph })
 	failure := run.execute(ctx)
 	var summary string
 	run.recorder.WithHistory(func(h *history.History) {

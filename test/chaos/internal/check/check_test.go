@@ -291,7 +291,10 @@ func TestWorkloadsRan_DetectsMissingObservations(t *testing.T) {
 	expectViolation(t, "complete", ConvergenceViolations(h), "workloads-ran", "")
 	h.SamplesByHost[1][0].Resources = resources[1:]
 	expectViolation(t, "one detector is blind", ConvergenceViolations(h), "workloads-ran", "no process samples")
-	h.SamplesByHost[1][0].Resources = resources
+	h.SamplesByHost[1][0].Resources, h.VolumesOnCeph = resources, true
+	expectViolation(t, "local volumes in a run with Ceph", ConvergenceViolations(h), "workloads-ran", "no Ceph client samples")
+	h.SamplesByHost[1][0].Resources = append(resources[:len(commonKinds)], history.HostResource{Kind: "Ceph client"})
+	expectViolation(t, "complete with Ceph", ConvergenceViolations(h), "workloads-ran", "")
 	h.LogsByHost[1].Connections[0].Succeeded = false
 	expectViolation(t, "no connection passed", ConvergenceViolations(h), "workloads-ran", "no allowed connections")
 }

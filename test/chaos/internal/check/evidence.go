@@ -16,9 +16,8 @@ type ObservationCount struct {
 var (
 	commonKinds      = []string{"process", "mount", "directory", "network namespace", "address", "rule"}
 	localVolumeKinds = []string{"volume image", "loop device"}
+	cephVolumeKinds  = []string{"Ceph client"}
 )
-
-const cephClientKind = "Ceph client"
 
 // CountObservations counts the observations on which the invariants rest.
 func CountObservations(h *history.History) []ObservationCount {
@@ -57,8 +56,8 @@ func CountObservations(h *history.History) []ObservationCount {
 		{"ARP samples", arps}, {"status commands", len(h.StatusCommandRuns)},
 	}
 	volumeKinds := localVolumeKinds
-	if resources[cephClientKind] > 0 {
-		volumeKinds = []string{cephClientKind}
+	if h.VolumesOnCeph {
+		volumeKinds = cephVolumeKinds
 	}
 	for _, kind := range slices.Concat(commonKinds, volumeKinds) {
 		counts = append(counts, ObservationCount{kind + " samples", resources[kind]})

@@ -23,6 +23,8 @@ func (i Interval) Overlaps(began, ended time.Time) bool {
 
 // History is the record of a run. Lists of observations are in the order in which they ended.
 type History struct {
+	VolumesOnCeph bool // the ledger's volumes are on Ceph, not local
+
 	Steps     []Step
 	Restores  []Restore
 	Deletions []Deletion
