@@ -104,8 +104,8 @@ func (b *Testbed) AwaitNoWarnings(t testing.TB) {
 }
 
 // AwaitFencingState waits until all nodes are ready and in a state, as host 1 sees them. An armed node must have every
-// other peer as a witness. It returns the lease IDs by node name.
-func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState) map[string]string {
+// other peer as a witness. guests names the nodes that are not hosts of the testbed. It returns the lease IDs by node name.
+func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState, guests ...string) map[string]string {
 	t.Helper()
 	leases := map[string]string{}
 	Await(t, "the fencing state is "+string(want), func() error {
@@ -113,12 +113,12 @@ func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState) map[st
 		if err != nil {
 			return err
 		}
-		if len(status.Nodes) != b.spec.nodes() {
-			return fmt.Errorf("got %+v, want %d nodes", status, b.spec.nodes())
+		if nodes := b.spec.nodes() + len(guests); len(status.Nodes) != nodes {
+			return fmt.Errorf("got %+v, want %d nodes", status, nodes)
 		}
 		for _, node := range status.Nodes {
 			witnesses := b.spec.Peers
-			if h, _ := b.HostNamed(node.Name); h.Number <= b.spec.Peers {
+			if h, isHost := b.HostNamed(node.Name); isHost && h.Number <= b.spec.Peers {
 				witnesses--
 			}
 			lacksWitness := want == peer.FencingArmed && (node.WitnessesChanging || len(node.Witnesses) != witnesses)

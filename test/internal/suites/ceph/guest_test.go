@@ -78,24 +78,6 @@ func testKernelClients(t *testing.T) {
 	g.run(t, `test -z "$(find /sys/bus/rbd/devices /sys/kernel/debug/ceph -mindepth 1 -maxdepth 1)"`)
 }
 
-// awaitGuestsArmed waits until fencing is ready on the hosts and on both guests, which the testbed does not know.
-func awaitGuestsArmed(t *testing.T) {
-	t.Helper()
-	testbed.Await(t, "all leases are armed", func() error {
-		status, err := testbed.Decode[peer.FencingStatus](bed.Host(1), "controld fencing status -o json")
-		armed := 0
-		for _, node := range status.Nodes {
-			if node.State == peer.FencingArmed && node.Ready && !node.WitnessesChanging {
-				armed++
-			}
-		}
-		if want := len(bed.Hosts()) + 2; err == nil && armed != want {
-			err = fmt.Errorf("got %+v, want %d armed nodes", status.Nodes, want)
-		}
-		return err
-	})
-}
-
 // testRBDFailover has a longer lease than testFailover, because emulation delays the renewals.
 func testRBDFailover(t *testing.T) {
 	operator := bed.Host(1)
@@ -104,7 +86,7 @@ func testRBDFailover(t *testing.T) {
 	operator.Run(t, "controld fencing enable --lease-time 40s")
 	writers := startDatabaseWith(t, 15*time.Second, "CLASS", "replicated", "# PLACEMENT", onGuests)
 	for _, fault := range []struct{ inject, repair string }{{"cut", "heal"}, {"freeze", "thaw"}, {"kill", "up"}} {
-		awaitGuestsArmed(t)
+		bed.AwaitFencingState(t, peer.FencingArmed, guest(1).Name(), guest(2).Name())
 		writers.WaitForProgress(t)
 		uid, node, _ := strings.Cut(bed.Kubectl(t, "get", "pod", "db-0", "-o", "jsonpath={.metadata.uid} {.spec.nodeName}"), " ")
 		old, victim := types.UID(uid), guest(1)
@@ -120,7 +102,7 @@ func testRBDFailover(t *testing.T) {
 			t.Errorf("%s: the old client is not on the blocklist", fault.inject)
 		}
 		victim.do(t, fault.repair)
-		awaitGuestsArmed(t)
+		bed.AwaitFencingState(t, peer.FencingArmed, guest(1).Name(), guest(2).Name())
 		awaitNoLastingBlocks(t, operator)
 		if now := victim.run(t, "test ! -e /dev/rbd0; cat /proc/sys/kernel/random/boot_id"); fault.inject != "kill" && now != bootID {
 			t.Errorf("%s: the host was reset", fault.inject)
