@@ -22,20 +22,21 @@ BUILD := $(LESS_GC) $(if $(FIPS_MODULE),GOFIPS140=$(FIPS_MODULE)) .ci/gobuild
 
 # A source archive has no history, even if it was unpacked inside another repository.
 GIT := $(if $(wildcard .git),git,false)
-# Versions: 0.1.0~COMMITS for packages, so that a later commit is a later version; +TIME while there is something
-# uncommitted. The Kubernetes version is the one that go.mod requires.
-COMMITS := $(shell $(GIT) rev-list --count HEAD 2>/dev/null || echo 0)
-DIRTY := $(shell test -z "$$($(GIT) status --porcelain 2>/dev/null | head -n 1)" || date +%s)
-VERSION := 0.1.0~$(COMMITS)$(if $(DIRTY),+$(DIRTY))$(if $(FIPS_MODULE),+fips)
 COMMIT := $(shell $(GIT) rev-parse HEAD 2>/dev/null || echo unknown)
 export SOURCE_DATE_EPOCH := $(shell $(GIT) log -1 --format=%ct 2>/dev/null || stat -c %Y go.mod)
+# docs/develop/releasing.md explains the versions. The Kubernetes version is the one that go.mod requires.
+COMMIT_VERSION := $(or $(shell packaging/version VERSION $(SOURCE_DATE_EPOCH)),$(error cannot tell the version))
+DIRTY := $(shell test -z "$$($(GIT) status --porcelain 2>/dev/null | head -n 1)" || date +%s)
+VERSION := $(COMMIT_VERSION)$(if $(DIRTY),+$(DIRTY))$(if $(FIPS_MODULE),+fips)
 KUBE := $(shell sed -n 's/^[[:space:]]*k8s.io\/kubernetes \(v[0-9.]*\).*/\1/p' go.mod | head -n 1)
 # The version in the binaries depends only on the commit, so that an edit does not relink unaffected binaries.
+# It must be a semantic version, which allows neither ~ nor a second +.
+BINARY_VERSION := $(KUBE)+tripod.$(subst +,.,$(subst ~,-,$(COMMIT_VERSION)))
 STAMP := $(foreach p,k8s.io/component-base/version k8s.io/client-go/pkg/version,\
-  -X $(p).gitVersion=$(KUBE)+tripod.0.1.0-$(COMMITS) -X $(p).gitMajor=$(word 1,$(subst ., ,$(KUBE:v%=%))) \
+  -X $(p).gitVersion=$(BINARY_VERSION) -X $(p).gitMajor=$(word 1,$(subst ., ,$(KUBE:v%=%))) \
   -X $(p).gitMinor=$(word 2,$(subst ., ,$(KUBE:v%=%))) -X $(p).gitCommit=$(COMMIT) -X $(p).gitTreeState=$(if $(DIRTY),dirty,clean) \
   -X $(p).buildDate=$(shell date -u -d @$(SOURCE_DATE_EPOCH) +%Y-%m-%dT%H:%M:%SZ))
-LDFLAGS := -s -w -X main.version=$(KUBE)+tripod.0.1.0-$(COMMITS) $(STAMP)
+LDFLAGS := -s -w -X main.version=$(BINARY_VERSION) $(STAMP)
 
 # `make bundle ARCH=arm64` keeps intermediate files in .tripod/arm64. See packaging/signing-key for SIGNING_KEY.
 NATIVE := $(shell dpkg --print-architecture 2>/dev/null)
