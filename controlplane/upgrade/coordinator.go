@@ -251,8 +251,19 @@ func (k *Coordinator) lastEffectivePlan(p Plan) (Plan, error) {
 }
 
 // Command applies an operator's command to the stored plan; see the function Command. skip lists additional nodes to
-// leave unchanged. No other operation refuses a command, because a rollback may be its remedy.
-func (k *Coordinator) Command(ctx context.Context, command string, skip []string) (Plan, error) {
+// leave unchanged. Another operation can refuse only to resume an upgrade, because a rollback may be its remedy.
+func (k *Coordinator) Command(ctx context.Context, command string, skip []string) (p Plan, err error) {
+	if stored, err := k.Plan(); err != nil || command != "resume" || stored.Back || stored.Stopped == nil {
+		return k.storeCommand(ctx, command, skip)
+	}
+	err = k.Operations.Admit(ctx, operation.Upgrade, func(ctx context.Context) error {
+		p, err = k.storeCommand(ctx, command, skip)
+		return err
+	})
+	return p, err
+}
+
+func (k *Coordinator) storeCommand(ctx context.Context, command string, skip []string) (Plan, error) {
 	return k.updatePlan(ctx, func(p Plan, _ map[string]any) (_ Plan, err error) {
 		if command == "back" {
 			if p, err = k.lastEffectivePlan(p); err != nil {

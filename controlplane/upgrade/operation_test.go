@@ -73,3 +73,22 @@ func TestRollback_TakesTurnsWithAnotherOperation(t *testing.T) {
 	step()
 	must(t, k.Operations.Lock(t.Context(), restart))
 }
+
+// The disruption lock covers only peers, but a host with Ceph's daemons must not stop beside another one either.
+func TestResume_IsRefusedDuringAPowerOff(t *testing.T) {
+	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
+	paused := Plan{ID: "id", Request: Request{System: true}, Stage: Install, Stopped: []string{"paused"}, Hosts: []Host{{Node, "worker", upkeep.Versions{"libc": "1"}}}}
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: paused.storedPlan()}))
+	powerOff := []operation.Status{{Kind: operation.PeerPower, State: operation.Running}}
+	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{
+		operation.Upgrade:   k.Unfinished,
+		operation.PeerPower: func(context.Context) ([]operation.Status, error) { return powerOff, nil },
+	}}
+	if _, err := k.Command(t.Context(), "resume", nil); !strings.Contains(fmt.Sprint(err), "is under way") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	powerOff = nil
+	if p, err := k.Command(t.Context(), "resume", nil); err != nil || !p.Runs() {
+		t.Errorf("got %+v and %v after the power-off, want a running upgrade", p, err)
+	}
+}
