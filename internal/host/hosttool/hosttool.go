@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -83,7 +84,8 @@ func (t Tool) Run(ctx context.Context, args ...string) (string, error) {
 		return "", fmt.Errorf("%s: %w", t.Name, err)
 	}
 	cmd := exec.Command(t.Name, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C") // Callers parse the output.
+	// Callers parse the output. systemd accepts notifications only from the daemon itself, and logs all others.
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "NOTIFY_SOCKET=") }), "LC_ALL=C")
 	cmd.Stdin = strings.NewReader(t.Input)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Its children must be killed with it.
 	var out, stderr bytes.Buffer

@@ -38,6 +38,13 @@ func TestRun_ReturnsOutputAndExitCode(t *testing.T) {
 	}
 }
 
+func TestRun_HidesTheNotificationSocket(t *testing.T) {
+	t.Setenv("NOTIFY_SOCKET", "/run/systemd/notify")
+	if out, err := fakeTool(t, `echo "${NOTIFY_SOCKET-unset}"`).Run(t.Context()); err != nil || out != "unset\n" {
+		t.Errorf("got %q, %v; want unset", out, err)
+	}
+}
+
 func TestRun_MissingProgramErrorMentionsPackage(t *testing.T) {
 	_, err := Tool{Name: "mount.none-such", Package: "none-common"}.Run(t.Context())
 	if m := (*NotInstalledError)(nil); !errors.As(err, &m) || !strings.Contains(err.Error(), "apt-get install none-common") {
