@@ -125,6 +125,22 @@ func testReleaseDuringRevoke(t *testing.T, c *cephtest.Cluster) {
 	a = register("127.0.0.1:0/3")
 	must(t, interleave(t, "ceph", "blocklist rm", release, func() { must(t, revoke()) }))
 	wantLastingBlocks(t, c, blocks)
+
+	// Ceph would keep the end of the short entries that these races leave.
+	c.Run(t, "ceph", "osd", "blocklist", "rm", "127.0.0.1:0/2")
+	c.Run(t, "ceph", "osd", "blocklist", "rm", "127.0.0.1:0/3")
+	// This is what a revocation leaves if it is interrupted after its late entry.
+	c.Run(t, "ceph", "osd", "blocklist", "add", "127.0.0.1:0/3", "315360000")
+	a = register("127.0.0.1:0/2") // A new client has a released address.
+	must(t, revoke())
+	must(t, c.Admin.FinishReleases(ctx, time.Now()))
+	wantLastingBlocks(t, c, blocks+1)
+	must(t, release())
+	wantLastingBlocks(t, c, blocks)
+	must(t, c.Admin.FinishReleases(ctx, time.Now().Add(2*time.Hour)))
+	if got := c.Run(t, "ceph", "config-key", "ls"); strings.Contains(got, "tripod/released/") {
+		t.Errorf("got %s after two hours, want no released client", got)
+	}
 }
 
 func testNodeRights(t *testing.T, c *cephtest.Cluster) {

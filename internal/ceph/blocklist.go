@@ -77,12 +77,20 @@ func (c Client) RenewBlocks(ctx context.Context) error {
 	if maps.DeleteFunc(all, func(_ Attachment, revoked bool) bool { return !revoked }); len(all) == 0 {
 		return err
 	}
+	ends, err := c.blocklist(ctx)
+	if err == nil {
+		_, err = c.blockExcept(ctx, "", slices.Collect(maps.Keys(all)), slices.Collect(maps.Keys(ends)))
+	}
+	return err
+}
+
+// blocklist returns the end of each address's entry, as a text that begins with the date in ISO format.
+func (c Client) blocklist(ctx context.Context) (map[string]string, error) {
 	osdMap, err := query[struct{ Blocklist map[string]string }](ctx, c, "ceph", "osd", "dump")
 	if err != nil {
-		return fmt.Errorf("read Ceph's blocklist: %w", err)
+		return nil, fmt.Errorf("read Ceph's blocklist: %w", err)
 	}
-	_, err = c.blockExcept(ctx, "", slices.Collect(maps.Keys(all)), slices.Collect(maps.Keys(osdMap.Blocklist)))
-	return err
+	return osdMap.Blocklist, nil
 }
 
 func (c Client) blockExcept(ctx context.Context, volume string, attachments []Attachment, listed []string) (blocked []string, _ error) {
@@ -134,35 +142,4 @@ func (c Client) blockFor(ctx context.Context, r clientRecord, duration time.Dura
 		return fmt.Errorf("put the client %s of %s on Ceph's blocklist: %w", r.address, r.Node, err)
 	}
 	return nil
-}
-
-// Release removes an attachment's user and records, and ends its entries on the blocklist. Call it only when the node has
-// disconnected its clients of the volume, or has rebooted.
-//
-// Unless the clients have closed their sessions, their entries last a few more minutes. A metadata server would otherwise
-// wait for those clients.
-func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) error {
-	if err := a.check(); err != nil {
-		return err
-	}
-	records, err := c.records(ctx, "")
-	for _, r := range records {
-		if r.Attachment != a {
-			continue
-		}
-		if err := c.unblock(ctx, r, records, sessionsClosed); err != nil {
-			return err
-		}
-		if err := c.ceph(ctx, "config-key", "rm", a.recordPrefix()+r.address); err != nil {
-			return fmt.Errorf("remove the record of a client of %s: %w", r.Node, err)
-		}
-		// A concurrent revocation may have renewed the entry while the record still existed.
-		if err := c.unblock(ctx, r, records, sessionsClosed); err != nil {
-			return err
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return c.deleteUser(ctx, a) // This is last, because Attachments lists the users.
 }

@@ -28,7 +28,8 @@
 //  3. Revoke takes the user's rights, and then puts the recorded addresses on the blocklist. So either Register fails, or Revoke
 //     sees the address.
 //  4. The node discards its unwritten data and disconnects. It must kill ceph-fuse, which can hang instead of failing. Only
-//     then does Release end the entries on the blocklist, and delete the user.
+//     then does Release end the entries on the blocklist, and delete the user. It keeps each address below tripod/released for
+//     an hour, so that FinishReleases can end an entry that a concurrent Revoke adds.
 //
 // An address includes the nonce of one client, so the blocklist never affects a host's other volumes.
 package ceph

@@ -120,6 +120,7 @@ func (a attacher) runNext(term context.Context) bool {
 			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx)) // The status reports a Ceph cluster that does not answer.
 			a.cleanUp(term, c, "cannot revoke the Ceph attachments of deleted nodes", a.revokeOrphans)
 			a.cleanUp(term, c, "cannot renew the entries on Ceph's blocklist", func(ctx context.Context, c connection) error { return c.client().RenewBlocks(ctx) })
+			a.cleanUp(term, c, "cannot take released clients off Ceph's blocklist", func(ctx context.Context, c connection) error { return c.client().FinishReleases(ctx, time.Now()) })
 			a.cleanUp(term, c, "cannot remove the Ceph snapshots of earlier backups", a.removeOldCaptures)
 		}
 		return true
