@@ -56,6 +56,10 @@ func (c Client) KeyOf(ctx context.Context, entity string) (Key, error) {
 // before the OSD's host can have been fenced.
 const readLeaseRatio = "0.4"
 
+// A daemon or client that is connected to a dead monitor gets no new maps until its pings time out. With Ceph's default of
+// 30 s, a standby metadata server would learn of its new rank long after fencing. These are in seconds.
+const monitorPingInterval, monitorPingTimeout = "2", "6"
+
 // CreatePools creates a pool for RBD and a file system unless they exist. It needs no OSDs.
 func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) error {
 	existing, err := query[[]struct{ Name string }](ctx, c, "ceph", "fs", "ls")
@@ -66,6 +70,8 @@ func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) e
 	commands := [][]string{
 		{"config", "set", "mon", "auth_allow_insecure_global_id_reclaim", "false"},
 		{"config", "set", "osd", "osd_pool_default_read_lease_ratio", readLeaseRatio},
+		{"config", "set", "global", "mon_client_ping_interval", monitorPingInterval},
+		{"config", "set", "global", "mon_client_ping_timeout", monitorPingTimeout},
 	}
 	for _, pool := range []string{blockPool, metadata, data} {
 		commands = append(commands, []string{"osd", "pool", "create", pool})
