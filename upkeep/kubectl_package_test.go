@@ -104,3 +104,15 @@ func TestKubectl_ForeignPackageIsLeftAlone(t *testing.T) {
 	h.run("apt-get -y remove kubectl")
 	h.wantKubectl("without the foreign package", "0.3")
 }
+
+// A former peer keeps controld, which the task of its node must not change, because no rollback would undo that.
+func TestUpgrade_LeavesOtherPackagesOfTheSource(t *testing.T) {
+	h := newKubectlHost(t, "0.2")
+	h.run("apt-get -y install controld tripod-kubectl")
+	must(t, Apt{Version: "0.3"}.write(h.Root))
+	h.apply(Task{Packages: Versions{"tripod-kubectl": "0.3"}})
+	h.wantKubectl("after the upgrade", "0.3")
+	if got := installedVersions("controld")["controld"]; got != "0.2" {
+		t.Errorf("got controld %s, want 0.2", got)
+	}
+}

@@ -70,6 +70,8 @@ func (a Agent) runAptGet(dir string, args ...string) (string, error) {
 	}
 	return runWithLockRetry("apt-get", slices.Concat(supplyOnlyOptions, []string{"-q", "-y", "-o", "Dir::Cache::Archives=" + a.file(dir),
 		"-o", "APT::Install-Recommends=false", "-o", "APT::Keep-Downloaded-Packages=true", "-o", "Dpkg::Use-Pty=false", "-o", "Acquire::Retries=3",
+		// apt would also upgrade the other packages of the same source, which the preflight check has not recorded for a rollback.
+		"-o", "APT::Get::Upgrade-By-Source-Package=false",
 		"-o", "Dpkg::Options::=" + keepConffiles[0], "-o", "Dpkg::Options::=" + keepConffiles[1]}, args)...)
 }
 
