@@ -1,6 +1,7 @@
 package mounts
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -46,16 +47,33 @@ func Restrict(target string, options []string) error {
 	if flags == 0 {
 		return nil
 	}
-	var st unix.Statfs_t
-	if err := unix.Statfs(target, &st); err != nil {
+	current, err := currentFlags(target)
+	if err != nil {
 		return err
 	}
-	// The ST_ flags of statfs have the same values as the MS_ flags, except for relatime.
-	current := uintptr(st.Flags) & (unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC | unix.MS_NOATIME | unix.MS_NODIRATIME)
 	if err := unix.Mount("", target, "", unix.MS_REMOUNT|unix.MS_BIND|current|flags, ""); err != nil {
 		return fmt.Errorf("mount options %q: %w", options, err)
 	}
 	return nil
+}
+
+// currentFlags returns the flags of the topmost mount on target that a remount would drop. It reads the mount table,
+// because statfs waits for the server of a network file system.
+func currentFlags(target string) (flags uintptr, _ error) {
+	infos, err := Table(target)
+	if err != nil || len(infos) == 0 {
+		return 0, cmp.Or(err, fmt.Errorf("%s is not a mount point", target))
+	}
+	top := infos[0]
+	for _, m := range infos {
+		if len(m.Mountpoint) <= len(top.Mountpoint) { // A longer path is a submount.
+			top = m
+		}
+	}
+	for o := range strings.SplitSeq(top.Options, ",") {
+		flags |= mountFlags[o]
+	}
+	return flags &^ unix.MS_RELATIME, nil
 }
 
 // Memory mounts a tmpfs on dir, unless dir is already a mount point. Swapping is disabled if the kernel supports that.

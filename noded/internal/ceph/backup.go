@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/disks/freeze"
@@ -19,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
+	"github.com/tripod-cluster/tripod/nodeagent/usage"
 )
 
 const disconnectTimeout = time.Minute
@@ -144,15 +143,14 @@ func (d backupDriver) open(ctx context.Context, handle string, options ...string
 	if err := d.connect(ctx, v.attachment, access.Access, spec); err != nil {
 		return v, err
 	}
-	v.view, err = v.describe(spec.rawBlock)
+	v.view, err = v.describe(ctx, spec.rawBlock)
 	return v, err
 }
 
-func (a *attachment) describe(rawBlock bool) (sitebackup.View, error) {
+func (a *attachment) describe(ctx context.Context, rawBlock bool) (sitebackup.View, error) {
 	if !rawBlock {
-		var stat unix.Statfs_t
-		err := os.NewSyscallError("read the volume's usage", unix.Statfs(a.Target, &stat))
-		return sitebackup.View{Path: a.Target, Bytes: int64(stat.Blocks-stat.Bfree) * stat.Bsize}, err
+		space, err := usage.Space(ctx, a.Target)
+		return sitebackup.View{Path: a.Target, Bytes: space.Used}, err
 	}
 	device, err := os.Open(a.device())
 	if err != nil {

@@ -64,7 +64,7 @@ func (s *attachments) disconnect(ctx context.Context, a *attachment) error {
 	}
 	fuse := s.fuseClient(a)
 	usesFUSE := a.usesFUSE()
-	killed := usesFUSE && (!a.Ready || isDisconnected(a.Target))
+	killed := usesFUSE && (!a.Ready || isDisconnected(ctx, a.Target))
 	if killed {
 		fuse.kill(ctx)
 	}

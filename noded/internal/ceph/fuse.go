@@ -9,10 +9,9 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
@@ -81,13 +80,15 @@ func (f fuseClient) kill(ctx context.Context) {
 }
 
 // isDisconnected reports whether a FUSE mount has lost its process, or the cleanup after fencing has aborted it.
-func isDisconnected(mountPoint string) bool {
-	result := make(chan error, 1)
-	go func() { result <- unix.Statfs(mountPoint, new(unix.Statfs_t)) }()
-	select {
-	case err := <-result:
-		return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED)
-	case <-time.After(time.Second):
-		return false
-	}
+//
+// It asks in a child process, because nothing can kill a thread that waits for ceph-fuse while Ceph is down.
+func isDisconnected(ctx context.Context, mountPoint string) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, err := hosttool.Tool{Name: "stat", Package: "coreutils"}.Run(ctx, "--file-system", "--", mountPoint)
+	exit, exited := errors.AsType[*hosttool.ExitError](err)
+	return exited && disconnectedMessage.MatchString(exit.Output)
 }
+
+// disconnectedMessage matches ENOTCONN and ECONNABORTED.
+var disconnectedMessage = regexp.MustCompile(`Transport endpoint is not connected|Software caused connection abort`)

@@ -28,6 +28,7 @@ func TestCeph(t *testing.T) {
 		{"restore", testRestore},
 		{"upgrade", testSystemUpgrade},
 		{"outage", testOutage},
+		{"restart", testNodedRestart},
 		{"disk", testReplaceDisk},
 		{"full", testFullCluster},
 		{"reconnect", testReconnect},

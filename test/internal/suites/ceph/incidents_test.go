@@ -133,6 +133,29 @@ func testOutage(t *testing.T) {
 	awaitCephHealthy(t)
 }
 
+// testNodedRestart stops noded while it waits to unmount a volume. A thread that waits for ceph-fuse could not be killed.
+func testNodedRestart(t *testing.T) {
+	h := bed.Host(1)
+	w := newWitness(t, "restart", h)
+	for _, other := range bed.Hosts()[1:] {
+		other.Run(t, "systemctl stop ceph.target")
+	}
+	h.Await(t, "! controld storage", "do not answer")
+	h.Run(t, "kubectl delete pod --wait=false "+w.name)
+	h.Await(t, `journalctl -u noded --since -5m | grep "`+volumeOf(t, w.name)+` is still writing to Ceph"`)
+	h.Run(t, "systemctl stop noded")
+	if result := h.Run(t, "systemctl show --value -p Result noded"); result != "success" {
+		t.Errorf("noded has stopped with the result %s, want success", result)
+	}
+	h.Run(t, "systemctl start noded")
+	for _, other := range bed.Hosts()[1:] {
+		other.Run(t, "systemctl start ceph.target")
+	}
+	w.check(t, bed.Host(2))
+	w.remove(t)
+	awaitCephHealthy(t)
+}
+
 // testFullCluster fills the disks with a volume that is larger than they are.
 func testFullCluster(t *testing.T) {
 	operator := bed.Host(1)
