@@ -105,7 +105,7 @@ the new one in its place.`,
 		RunE: func(c *cobra.Command, nodes []string) error {
 			return changeStorage(c, cephapi.EnableRoute, cephapi.EnableRequest{Nodes: nodes},
 				"Ceph's monitors will run on "+strings.Join(nodes, ", ")+" and on no other host, and all nodes will get Ceph's client.",
-				"Ceph's monitors are running. Volumes need a disk on each of three hosts: see `controld storage disk`.")
+				"Ceph's monitors are running. `controld storage` shows whether three hosts have a disk, and `controld storage disk add` adds one.")
 		},
 	})
 }

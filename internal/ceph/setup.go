@@ -130,10 +130,15 @@ func (c Client) IsDiskNeeded(ctx context.Context, id int) (bool, error) {
 }
 
 // PurgeDisk removes a stopped OSD from the cluster. Ceph refuses that while it needs the OSD.
-func (c Client) PurgeDisk(ctx context.Context, id int) error {
-	for _, command := range [][]string{{"config", "rm", "osd." + strconv.Itoa(id), "osd_memory_target"}, {"osd", "down", strconv.Itoa(id)}, {"osd", "purge", strconv.Itoa(id)}} {
+func (c Client) PurgeDisk(ctx context.Context, d Disk) error {
+	id := strconv.Itoa(d.ID)
+	purge := []string{"osd", "purge", id}
+	if d.Host == "" { // This needs no healthy cluster, and Ceph refuses it for an OSD that has ever run.
+		purge = []string{"osd", "purge-new", id, "--yes-i-really-mean-it"}
+	}
+	for _, command := range [][]string{{"config", "rm", "osd." + id, "osd_memory_target"}, {"osd", "down", id}, purge} {
 		if err := c.ceph(ctx, command...); err != nil {
-			return fmt.Errorf("remove the disk %d: %w", id, err)
+			return fmt.Errorf("remove the disk %s: %w", id, err)
 		}
 	}
 	return nil

@@ -46,8 +46,11 @@ func (m *Manager) ownCluster(ctx context.Context) (connection, []ceph.Disk, erro
 }
 
 func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, report progress) error {
-	if request.Memory < cephapi.MinDiskMemory || request.Device == "" {
-		return fmt.Errorf("a disk needs a path, and at least %s of memory", disks.Bytes(cephapi.MinDiskMemory))
+	if request.Device == "" {
+		return errors.New("name the disk's path: see `lsblk --paths` on the host")
+	}
+	if request.Memory < cephapi.MinDiskMemory {
+		return fmt.Errorf("%s of memory are too little for a disk: use --memory 1Gi or more", disks.Bytes(request.Memory))
 	}
 	c, _, err := m.ownCluster(ctx)
 	if err != nil {
@@ -170,7 +173,7 @@ func (m *Manager) removeDisk(ctx context.Context, request cephapi.RemoveDiskRequ
 	if disk.Host != "" {
 		m.retire(ctx, disk.Host, cephapi.RetireRequest{FSID: c.FSID, OSD: &disk.ID}, report)
 	}
-	if err := c.client().PurgeDisk(ctx, disk.ID); err != nil {
+	if err := c.client().PurgeDisk(ctx, disk); err != nil {
 		return err
 	}
 	return m.refresh(ctx)

@@ -70,8 +70,8 @@ func (m *Manager) enable(ctx context.Context, request cephapi.EnableRequest, rep
 
 // planEnable runs the preflight check. For a new Ceph cluster, it returns a connection that is not stored yet.
 func (m *Manager) planEnable(ctx context.Context, nodes []string) (c connection, hosts []host, err error) {
-	if len(nodes) != monitorCount {
-		return c, nil, fmt.Errorf("name %d nodes: see `kubectl get nodes`", monitorCount)
+	if len(nodes) != monitorCount || len(slices.Compact(slices.Sorted(slices.Values(nodes)))) != monitorCount {
+		return c, nil, fmt.Errorf("name %d different nodes: see `kubectl get nodes`", monitorCount)
 	}
 	if _, err := m.checkMayConnect(ctx); err != nil {
 		return c, nil, err
@@ -223,6 +223,6 @@ func (m *Manager) retire(ctx context.Context, hostName string, request cephapi.R
 		}
 	}
 	if err != nil {
-		report(fmt.Sprintf("warning: %v. If the host returns, its removed daemons will fail to start: disable their units.", err))
+		report(fmt.Sprintf("warning: %v. If the host returns, remove Ceph from it as docs/storage/ceph-operations.md describes.", err))
 	}
 }

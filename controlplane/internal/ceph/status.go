@@ -111,6 +111,9 @@ func (m *Manager) status(ctx context.Context) (cephapi.Status, error) {
 		return result, err
 	}
 	result.Connected, result.FSID, result.Monitors, result.BlockPool, result.FileSystem = true, c.FSID, c.client().Monitors, c.BlockPool, c.FileSystem
+	if result.Warnings = append(result.Warnings, health.Messages(m.hostWarnings())...); len(result.Warnings) > 0 {
+		return result, nil
+	}
 	status, err := c.status(ctx)
 	result.Health, result.Bytes, result.UsedBytes = status.Health.Status, status.Usage.Total, status.Usage.Used
 	if result.Warnings = append(result.Warnings, health.Messages(warningsOf(c, status, err))...); err != nil {

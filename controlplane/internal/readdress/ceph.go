@@ -8,8 +8,8 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-const cephSteps = "change the addresses in /etc/ceph/ceph.conf and in Ceph's monitor map, restart Ceph's daemons, and run `controld storage connect` " +
-	"with the new monitors (see docs/storage/ceph-operations.md)"
+const cephSteps = "move Ceph's daemons: correct the addresses in /etc/ceph/ceph.conf, and restart the OSDs. For one monitor, repeat `controld storage enable`. " +
+	"For more, change Ceph's monitor map and run `controld storage connect` (see \"Change addresses\" in docs/storage/ceph-operations.md)"
 
 // checkCeph refuses a planned move that would leave Ceph's daemons without their addresses. Once a peer's host has moved,
 // it only adds a note, because `controld storage connect` needs the quorum that the move restores.
@@ -25,8 +25,7 @@ func (s *Service) checkCeph(ctx context.Context, status *peer.ReaddressStatus, p
 	case hasLostAddress(peers):
 		status.Notes = append(status.Notes, fmt.Sprintf("Warning: %v. After this change, %s.", err, cephSteps))
 	default:
-		return fmt.Errorf("%w, and this command does not move Ceph. Either add the new addresses to the hosts, %s, or move the hosts first and Ceph last. "+
-			"Repeat this command when Ceph or a peer's host has moved", err, cephSteps)
+		return fmt.Errorf("%w, and this command does not move Ceph. First change the hosts' addresses, and repeat this command if a peer has moved. Then %s", err, cephSteps)
 	}
 	return nil
 }

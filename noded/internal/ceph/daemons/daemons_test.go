@@ -1,6 +1,7 @@
 package daemons
 
 import (
+	"errors"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -19,6 +20,17 @@ func TestRenderConfig_ChangesOnlyTheMonitors(t *testing.T) {
 	want := strings.Replace(edited, "\nmon host = [v2:[2001:db8::1]:3300]\n", "\nmon host = [v2:[2001:db8::1]:3300],[v2:[2001:db8::2]:3300]\n", 1)
 	if got := renderConfig(edited, config); got != want || got == edited || !strings.Contains(got, "ms bind ipv6 = true") {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestCheckReachable_NamesTheClosedDirectory(t *testing.T) {
+	prerequisite.Root(t)
+	dir := filepath.Join(t.TempDir(), "closed")
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(dir+"/disk", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if err := checkReachable(dir + "/disk"); err == nil || !strings.Contains(err.Error(), "cannot enter "+dir+":") {
+		t.Errorf("got %v, want an error about %s", err, dir)
 	}
 }
 

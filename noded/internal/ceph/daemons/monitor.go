@@ -50,11 +50,14 @@ public addr = %[2]s
 // unitOverride removes the packages' limit of three starts, which a late network after a power cut would exhaust.
 const unitOverride = "[Unit]\nStartLimitIntervalSec=0\n\n[Service]\nRestartSec=10\n"
 
+// clientOverride stops a daemon before the host's monitor, so that it can tell the monitors before they hold an election.
+const clientOverride = "[Unit]\nAfter=ceph-mon.target\n\n" + unitOverride
+
 // Debian 13's Python module bcrypt cannot be loaded twice in one process, which keeps the manager from loading any of its own
 // modules. Only the dashboard uses it, so the manager gets an empty one.
 const (
 	emptyModuleDir  = ownDir + "/python"
-	managerOverride = unitOverride + "Environment=PYTHONPATH=" + emptyModuleDir + "\n"
+	managerOverride = clientOverride + "Environment=PYTHONPATH=" + emptyModuleDir + "\n"
 )
 
 var monitorLine = regexp.MustCompile(`(?m)^\s*mon[ _]host\s*=.*$`)
@@ -85,7 +88,7 @@ func configure(ctx context.Context, c cephapi.HostConfig) error {
 	}
 	name = cephapi.HostOf(name)
 	files := map[string]string{configFile: renderConfig(readFile(configFile), c), emptyModuleDir + "/bcrypt.py": ""}
-	for kind, text := range map[string]string{"mon": unitOverride, "mds": unitOverride, "osd": unitOverride, "mgr": managerOverride} {
+	for kind, text := range map[string]string{"mon": unitOverride, "mds": clientOverride, "osd": clientOverride, "mgr": managerOverride} {
 		files["/etc/systemd/system/ceph-"+kind+"@.service.d/tripod.conf"] = text
 	}
 	for path, text := range files {

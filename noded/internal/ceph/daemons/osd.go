@@ -32,6 +32,11 @@ const (
 	blankBytes = 4 << 20
 )
 
+// checkDisk returns why a block device or a regular file cannot become an OSD.
+func checkDisk(ctx context.Context, path string) error {
+	return cmp.Or(checkEmpty(ctx, path), checkReachable(path))
+}
+
 // checkEmpty returns an error that says what a block device or a regular file holds.
 func checkEmpty(ctx context.Context, path string) error {
 	info, err := os.Stat(path)
@@ -41,7 +46,7 @@ func checkEmpty(ctx context.Context, path string) error {
 	if isBlock := info.Mode().Type() == os.ModeDevice; !isBlock && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a block device: see `lsblk --paths` on the host", path)
 	}
-	const remedy = "if nothing on it is needed, erase it with `wipefs --all` and `dd if=/dev/zero bs=1M count=10`"
+	remedy := fmt.Sprintf("if nothing on it is needed, erase it with `wipefs --all %s` and `dd if=/dev/zero of=%[1]s bs=1M count=10 conv=notrunc`", path)
 	out, err := hosttool.Tool{Name: "wipefs", Package: "util-linux"}.Run(ctx, "--no-act", "--parsable", "--noheadings", "--output=TYPE,LABEL", "--", path)
 	if err != nil {
 		return err
@@ -74,6 +79,21 @@ func checkEmpty(ctx context.Context, path string) error {
 	return cmp.Or(err, checkNoFormerOSD(volumes, configuredFSID(), daemonIDs("osd")))
 }
 
+// checkReachable returns an error if a directory keeps the user ceph from a file.
+func checkReachable(path string) error {
+	resolved, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return err
+	}
+	for dir := filepath.Dir(resolved); dir != "/"; dir = filepath.Dir(dir) {
+		var st unix.Stat_t
+		if unix.Stat(dir, &st) == nil && st.Uid == 0 && st.Gid == 0 && st.Mode&unix.S_IXOTH == 0 {
+			return fmt.Errorf("the user ceph cannot enter %s: move %s to another directory", dir, path)
+		}
+	}
+	return nil
+}
+
 var osdTag = regexp.MustCompile(`ceph\.osd_id=(\d+)`)
 
 // checkNoFormerOSD takes the output of lvs. If ceph-volume fails, it erases every disk that has the ID of the new OSD, and Ceph
@@ -89,13 +109,13 @@ func checkNoFormerOSD(volumes, fsid string, current []string) error {
 }
 
 func createOSD(ctx context.Context, c cephapi.OSDConfig) (int, error) {
-	if err := checkEmpty(ctx, c.Device); err != nil {
+	if err := checkDisk(ctx, c.Device); err != nil {
 		return 0, err
 	}
 	if err := writeFile(ctx, bootstrapKeyring, keyring("client.bootstrap-osd", c.BootstrapKey), 0o600); err != nil {
 		return 0, err
 	}
-	osdUUID := string(uuid.NewUUID())
+	osdUUID, earlier := string(uuid.NewUUID()), daemonIDs("osd")
 	info, err := os.Stat(c.Device)
 	if err == nil && info.Mode().IsRegular() {
 		err = createOnFile(ctx, c.Device, osdUUID)
@@ -103,7 +123,7 @@ func createOSD(ctx context.Context, c cephapi.OSDConfig) (int, error) {
 		_, err = run(ctx, "ceph-volume", "lvm", "create", "--bluestore", "--osd-fsid", osdUUID, "--data", c.Device)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("create the OSD: %w", err)
+		return 0, errors.Join(fmt.Errorf("create the OSD: %w", err), removeUnstartedOSDs(ctx, earlier))
 	}
 	for _, id := range daemonIDs("osd") {
 		if number, err := strconv.Atoi(id); err == nil && readFile(daemonDir("osd", id)+"/fsid") == osdUUID {
@@ -112,6 +132,22 @@ func createOSD(ctx context.Context, c cephapi.OSDConfig) (int, error) {
 		}
 	}
 	return 0, errors.New("the new OSD has no directory: see /var/log/ceph/ceph-volume.log")
+}
+
+// removeUnstartedOSDs removes what a failed attempt has added to the earlier OSDs, because it would reserve memory. Ceph
+// refuses purge-new for an OSD that has ever run.
+func removeUnstartedOSDs(ctx context.Context, earlier []string) (err error) {
+	for _, id := range daemonIDs("osd") {
+		if slices.Contains(earlier, id) {
+			continue
+		}
+		_, removeErr := run(ctx, "ceph", "--name=client.bootstrap-osd", "--keyring="+bootstrapKeyring, "osd", "purge-new", id, "--yes-i-really-mean-it")
+		if removeErr == nil {
+			removeErr = retireOSD(ctx, id)
+		}
+		err = errors.Join(err, removeErr)
+	}
+	return err
 }
 
 // createOnFile follows the long form in Ceph's manual deployment guide, because ceph-volume accepts only block devices.

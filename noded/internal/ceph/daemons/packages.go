@@ -49,7 +49,7 @@ func inspect(ctx context.Context, request cephapi.InspectRequest) (s cephapi.Hos
 		_ = listener.Close()
 	}
 	if request.Device != "" {
-		if err := checkEmpty(ctx, request.Device); err != nil {
+		if err := checkDisk(ctx, request.Device); err != nil {
 			s.DiskError = err.Error()
 		}
 	}

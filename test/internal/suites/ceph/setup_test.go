@@ -29,6 +29,16 @@ func testEnable(t *testing.T) {
 	operator.ExpectFailure(t, add+" /root/used", "ext4 with the label photos")
 	operator.ExpectFailure(t, add+" /root/raw", "data without a known signature")
 	operator.ExpectFailure(t, add+" /dev/missing", "there is no disk")
+	// The preflight check recognizes only the directories that belong to root alone.
+	bed.Host(2).Run(t, "install -d -m 700 /var/tmp/closed; truncate -s 5G /var/tmp/closed/disk")
+	operator.ExpectFailure(t, add+" /var/tmp/closed/disk", "nothing was changed", "cannot enter /var/tmp/closed")
+	bed.Host(2).Run(t, "chown nobody /var/tmp/closed")
+	operator.ExpectFailure(t, add+" /var/tmp/closed/disk", "Permission denied")
+	if left := bed.Host(2).Run(t, "rm -r /var/tmp/closed; ceph osd ls; ls /var/lib/ceph/osd"); left != "" {
+		t.Errorf("got the OSDs %q after a failed attempt, want none", left)
+	}
+	operator.Run(t, "ceph osd new $(cat /proc/sys/kernel/random/uuid)") // A power cut during an attempt leaves this.
+	operator.Await(t, "controld storage disk remove 0")
 	bed.Host(2).Run(t, "wipefs /root/used; rm /root/used /root/raw", "photos")
 	for _, h := range bed.Hosts() {
 		testbed.Must(t, cephsite.AddDisk(h, "first"))
