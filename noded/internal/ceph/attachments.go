@@ -38,6 +38,8 @@ type attachment struct {
 	Target string `json:"target"`
 	// DebugDir is the directory of the kernel's CephFS client in debugfs, which exists as long as the client.
 	DebugDir string `json:"debugDir,omitempty"`
+	// Connection is set before a ceph-fuse mount is unmounted.
+	Connection fuseConnection `json:"connection,omitzero"`
 	// Ready means that pods may have written, and Closing that no further pod may use the client.
 	Ready   bool `json:"ready,omitempty"`
 	Closing bool `json:"closing,omitempty"`

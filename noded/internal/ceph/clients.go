@@ -1,6 +1,7 @@
 package ceph
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +59,7 @@ func (s *attachments) connect(ctx context.Context, a *attachment, access cephapi
 // disconnect unmounts a volume, and ends the attachment once its client is gone. It discards unwritten data only if the client
 // can no longer write it. It needs no peer, except to learn that.
 func (s *attachments) disconnect(ctx context.Context, a *attachment) error {
-	a.Closing = true
+	a.Closing, a.Connection = true, cmp.Or(a.Connection, fuseConnectionAt(a.Target))
 	if err := s.save(a); err != nil {
 		return err
 	}

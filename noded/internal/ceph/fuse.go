@@ -23,10 +23,13 @@ var (
 )
 
 // fuseClient is the ceph-fuse process of an attachment, which need not exist.
-type fuseClient struct{ unit, socket string }
+type fuseClient struct {
+	unit, socket string
+	connection   fuseConnection
+}
 
 func (s *attachments) fuseClient(a *attachment) fuseClient {
-	return fuseClient{"tripod-ceph-" + a.ID + ".scope", filepath.Join(s.dir, a.ID+".asok")}
+	return fuseClient{"tripod-ceph-" + a.ID + ".scope", filepath.Join(s.dir, a.ID+".asok"), a.Connection}
 }
 
 // mount returns the address of the new client. At a shutdown, its scope stops after the pods and before Ceph's daemons.
@@ -77,6 +80,7 @@ func (f fuseClient) runs(ctx context.Context) bool {
 // kill discards what the client has not written. The caller checks the result with runs.
 func (f fuseClient) kill(ctx context.Context) {
 	_, _ = systemctl.Run(ctx, "kill", "--signal=KILL", f.unit)
+	f.connection.abort()
 }
 
 // isDisconnected reports whether a FUSE mount has lost its process, or the cleanup after fencing has aborted it.
