@@ -53,6 +53,8 @@ func ReadVolumes(ctx context.Context, d *driver.Driver, recorder *history.Record
 // parseVolumeRecords skips damaged lines. If such a record had been fsynced, the checker reports it as lost.
 func parseVolumeRecords(text string) (records []history.VolumeRecord) {
 	for line := range strings.Lines(text) {
+		// A record that was not fsynced when its writer failed can leave zeros, which the next record follows.
+		line = strings.TrimLeft(line, "\x00")
 		var seconds int64
 		var record history.VolumeRecord
 		if _, err := fmt.Sscanf(line, "%d %s %d\n", &seconds, &record.Writer, &record.SequenceNumber); err == nil {
