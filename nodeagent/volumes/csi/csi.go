@@ -23,6 +23,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -70,6 +71,8 @@ type Volumes struct {
 	pendingNewTargetPaths   map[string]bool           // targets that this process first recorded and whose call has not yet succeeded
 	targetPathsWithoutMount map[string]bool           // targets where the driver succeeded without creating a mount
 	retryUnstage            chan struct{}
+	// pendingSince is when a driver first answered that it is still busy with an unused volume, or nil.
+	pendingSince atomic.Pointer[time.Time]
 }
 
 // New returns the CSI volume plugin.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -32,6 +33,10 @@ func (m *Volumes) Flush(ctx context.Context, uid types.UID) error {
 	return errors.Join(errs...)
 }
 
+// pendingWait is how long a driver may be busy before UnstageUnused gives up. It counts from the driver's first such
+// answer, so that a stuck volume cannot take the time of every stage of a shutdown.
+const pendingWait = 30 * time.Second
+
 // UnstageUnused implements kind.Stager. It waits for a driver that is still busy with a volume, such as one that writes
 // its cache after the unmount.
 func (m *Volumes) UnstageUnused(ctx context.Context) error {
@@ -40,7 +45,8 @@ func (m *Volumes) UnstageUnused(ctx context.Context) error {
 		if len(errs) == 0 {
 			return nil
 		}
-		if !slices.ContainsFunc(errs, isOperationPending) || !delay.Sleep(ctx, unstageInitialBackoff) {
+		since := m.pendingSince.Load()
+		if !slices.ContainsFunc(errs, isOperationPending) || since != nil && time.Since(*since) > pendingWait || !delay.Sleep(ctx, unstageInitialBackoff) {
 			return fmt.Errorf("a CSI volume that no pod uses is still staged: %w", errors.Join(errs...))
 		}
 	}

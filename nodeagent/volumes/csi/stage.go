@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	v1 "k8s.io/api/core/v1"
@@ -323,6 +324,11 @@ func (m *Volumes) unstageUnused(ctx context.Context) (errs []error) {
 				m.cfg.Log.Warn("cannot unstage an unused CSI volume; will retry", "driver", s.record[keyDriverName], "volume", s.record[keyVolumeHandle], "err", err)
 			}
 		}
+	}
+	if len(errs) == 0 {
+		m.pendingSince.Store(nil)
+	} else if slices.ContainsFunc(errs, isOperationPending) {
+		m.pendingSince.CompareAndSwap(nil, new(time.Now()))
 	}
 	return errs
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
@@ -141,15 +142,20 @@ func TestUnmountStorage_UnstagesAndPrepareMountsAgain(t *testing.T) {
 }
 
 func TestUnstageUnused_WaitsOnlyForAPendingOperation(t *testing.T) {
-	for fault, wantError := range map[csidriver.Fault]bool{"Aborted": false, "Internal": true} {
+	for _, c := range []struct {
+		fault     csidriver.Fault
+		busyFor   time.Duration
+		wantError bool
+	}{{"Aborted", 0, false}, {"Aborted", time.Minute, true}, {"Internal", 0, true}} {
 		r := newFixture(t)
 		v := r.newPodVolume("a", "v")
 		r.mustMountVolume(v)
-		r.requireNoError(r.driver.Fail("NodeUnstageVolume", fault))
+		r.pendingSince.Store(new(time.Now().Add(-c.busyFor)))
+		r.requireNoError(r.driver.Fail("NodeUnstageVolume", c.fault))
 		r.requireNoError(r.Release(t.Context(), v.Pod.UID))
-		r.requireNoError(r.driver.Fail("NodeUnstageVolume", fault))
-		if err := r.UnstageUnused(t.Context()); (err != nil) != wantError {
-			t.Errorf("%s: got %v, want an error: %v", fault, err, wantError)
+		r.requireNoError(r.driver.Fail("NodeUnstageVolume", c.fault))
+		if err := r.UnstageUnused(t.Context()); (err != nil) != c.wantError {
+			t.Errorf("%s for %v: got %v, want an error: %v", c.fault, c.busyFor, err, c.wantError)
 		}
 		r.expectCleanedUp()
 	}
