@@ -223,6 +223,14 @@ func (m *Manager) retire(ctx context.Context, hostName string, request cephapi.R
 		}
 	}
 	if err != nil {
-		report(fmt.Sprintf("warning: %v. If the host returns, remove Ceph from it as docs/storage/ceph-operations.md describes.", err))
+		report(fmt.Sprintf("warning: %v. When the host is back, run `%s` there.", err, manualRetirement(hostName, request)))
 	}
+}
+
+// manualRetirement returns commands that remove only the daemons of a request. The host may have others.
+func manualRetirement(hostName string, request cephapi.RetireRequest) string {
+	if request.OSD != nil {
+		return fmt.Sprintf("systemctl disable --now ceph-osd@%d; umount -q /var/lib/ceph/osd/ceph-%[1]d; rm -r /var/lib/ceph/osd/ceph-%[1]d; systemctl restart noded", *request.OSD)
+	}
+	return fmt.Sprintf("systemctl disable --now ceph-mon@%s ceph-mgr@%[1]s ceph-mds@%[2]s", hostName, ceph.MetadataServerID(hostName))
 }

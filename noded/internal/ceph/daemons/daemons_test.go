@@ -34,6 +34,13 @@ func TestCheckReachable_NamesTheClosedDirectory(t *testing.T) {
 	}
 }
 
+func TestCheckDisk_RefusesARelativePath(t *testing.T) {
+	t.Chdir("/")
+	if err := checkDisk(t.Context(), "dev/null"); err == nil || !strings.Contains(err.Error(), "there is no disk dev/null") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
 func TestCheckEmpty_SaysWhatItFound(t *testing.T) {
 	if err := (hosttool.Tool{Name: "wipefs", Package: "util-linux"}).Find(); err != nil {
 		prerequisite.Missing(t, "%v", err)

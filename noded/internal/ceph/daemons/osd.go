@@ -34,7 +34,10 @@ const (
 
 // checkDisk returns why a block device or a regular file cannot become an OSD.
 func checkDisk(ctx context.Context, path string) error {
-	return cmp.Or(checkEmpty(ctx, path), checkReachable(path))
+	if err := checkEmpty(ctx, path); err != nil {
+		return err
+	}
+	return checkReachable(path)
 }
 
 // checkEmpty returns an error that says what a block device or a regular file holds.
@@ -85,7 +88,7 @@ func checkReachable(path string) error {
 	if err != nil {
 		return err
 	}
-	for dir := filepath.Dir(resolved); dir != "/"; dir = filepath.Dir(dir) {
+	for dir := filepath.Dir(resolved); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		var st unix.Stat_t
 		if unix.Stat(dir, &st) == nil && st.Uid == 0 && st.Gid == 0 && st.Mode&unix.S_IXOTH == 0 {
 			return fmt.Errorf("the user ceph cannot enter %s: move %s to another directory", dir, path)
