@@ -93,8 +93,10 @@ func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, r
 	report(fmt.Sprintf("Starting the disk %d.", id))
 	waiting, cancel := context.WithTimeout(ctx, diskStartTimeout)
 	defer cancel()
+	// A disk reports its size a few seconds after its start, and the removal of the disk that it replaces needs that.
+	isReady := func(d ceph.Disk) bool { return d.ID == id && d.Up && (d.Bytes > 0 || !d.In) }
 	for {
-		if all, _ := c.client().Disks(waiting); slices.ContainsFunc(all, func(d ceph.Disk) bool { return d.ID == id && d.Up }) {
+		if all, _ := c.client().Disks(waiting); slices.ContainsFunc(all, isReady) {
 			return m.refresh(ctx)
 		}
 		if !delay.Sleep(waiting, time.Second) {
