@@ -90,14 +90,12 @@ func (r *Runner) isMemberRemoved(ctx context.Context, peer, host int) bool {
 }
 
 // resetDaemon erases the state of a host's controld or noded. That needs no other host, so only a recent accident on this
-// one excuses a failure. A node with volumes on Ceph is the exception, because it must write their caches.
+// one excuses a failure.
 func (r *Runner) resetDaemon(ctx context.Context, host int, daemon string) error {
-	if !r.driver.Ceph || daemon != "noded" {
-		ctx = driver.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
-			r.recorder.WithHistory(func(h *history.History) { found = h.Impaired(host, began.Add(-recoveryMargin), time.Now()) })
-			return found
-		})
-	}
+	ctx = driver.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
+		r.recorder.WithHistory(func(h *history.History) { found = h.Impaired(host, began.Add(-recoveryMargin), time.Now()) })
+		return found
+	})
 	return r.driver.RetryShell(ctx, host, daemon+" reset --yes")
 }
 
