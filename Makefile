@@ -403,11 +403,14 @@ poweroff-test: repo images ## test controld poweroff and the power-on with simul
 	@$(call suite,./test/internal/suites/poweroff,40m)
 
 ceph-fleet-test: repo images ## set up Ceph on three hosts, and test its volumes under failovers, an upgrade, a restore and a full cluster; RUN=steps
-	@$(call suite,./test/internal/suites/ceph,120m,-run '/^($(RUN))' $(if $(RUN),,-skip /guest-))
+	@$(call suite,./test/internal/suites/ceph,240m,-run '/^($(RUN))' $(if $(RUN),,-skip '/^(guest|upstream)-'))
 	@$(print_figures)
 
 ceph-guest-test: ## test the kernel's RBD and CephFS clients, and an OSD on a block device, in two virtual machines; needs two idle CPUs
 	@$(MAKE) ceph-fleet-test RUN='enable|guest-'
+
+upstream-ceph: conformance-build ## upstream's storage tests on the class shared, and a sample on replicated in a virtual machine; FOCUS SKIP RESUME PROCS as for conformance
+	@$(MAKE) ceph-fleet-test RUN='enable|upstream-'
 
 fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on; RUN=pattern; SHORT=1: one cable cut
 	@$(call suite,./test/internal/suites/fencing,100m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))

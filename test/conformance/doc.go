@@ -1,7 +1,7 @@
 // Command conformance runs Kubernetes' own conformance tests against the cluster of `make up`: upstream's e2e.test and
 // ginkgo, built from the modules that go.mod requires, with the images of images/build conformance on every node.
 //
-//	conformance -bin DIR -images DIR -out DIR [-focus REGEXP] [-skip REGEXP] [-resume] [-quick] [-others | -pods-on NODE]
+//	conformance -bin DIR -images DIR -out DIR [-focus REGEXP] [-skip REGEXP] [-resume] [-quick] [-others] [-pods-on NODE]
 //	conformance -table [-out DIR]
 //
 // It selects the tests itself, runs those that need the cluster for themselves apart, one at a time, and gives each

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -73,8 +72,8 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 			return false, err
 		}
 	}
-	if o.podsOn != "" && (o.others || o.node || o.kill > 0) {
-		return false, errors.New("-pods-on cannot be combined with -others, -node or -kill")
+	if o.podsOn != "" && (o.node || o.kill > 0) {
+		return false, errors.New("-pods-on cannot be combined with -node or -kill")
 	}
 	list := "expected.txt"
 	if o.others {
@@ -111,23 +110,29 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	}
 	kind := isConformance
 	if o.others {
-		runs, dual := nonConformanceFilter(maps.Keys(images.images)), c.Families() == "dual"
-		_, noCoreDNS := exec.LookPath("coredns") // images/build puts it into agnhost
-		kind = func(name string) bool {
-			return runs(name) && (dual || !strings.Contains(name, "[Feature:IPv6DualStack]")) &&
-				(noCoreDNS == nil || !strings.Contains(name, "DNS should support configurable pod resolv.conf"))
+		e, err := detectEnvironment(c, images, o.podsOn != "")
+		if err != nil {
+			return false, err
 		}
+		kind = nonConformanceFilter(e)
 	}
 	rs, todo, err := selection(o, here, all, kind)
 	if err != nil {
 		return false, err
+	}
+	finish := func() (bool, error) {
+		good, err := report(ctx, c, o.out, rs, causes, screen)
+		if err != nil || !o.others {
+			return good, err
+		}
+		return good, recordResults(here, all, rs, causes)
 	}
 	if o.podsOn != "" {
 		err := withPodsOnNode(ctx, c, o.podsOn, screen, func() error { return s.attempt(ctx, rs, todo, causes, o.procs) })
 		if err != nil {
 			return false, err
 		}
-		return report(ctx, c, o.out, rs, causes, screen)
+		return finish()
 	}
 	if err := preload(ctx, c, images, o.hostImages, screen); err != nil {
 		return false, err
@@ -138,6 +143,10 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 		}
 	}
 	if o.others && !o.node {
+		s.sshKey = filepath.Join(o.out, "ssh-key")
+		if err := serveSSH(ctx, c, s.sshKey); err != nil {
+			return false, err
+		}
 		undo, err := overcommitPools(ctx, c)
 		if err != nil {
 			return false, err
@@ -195,10 +204,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	if err := s.attempt(ctx, rs, todo, causes, o.procs); err != nil {
 		return false, err
 	}
-	if good, err = report(ctx, c, o.out, rs, causes, screen); err != nil || !o.others {
-		return good, err
-	}
-	return good, recordResults(here, all, rs, causes)
+	return finish()
 }
 
 // selection returns the records of this run and the tests of them that are to run.

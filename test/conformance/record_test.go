@@ -48,7 +48,7 @@ func TestTable_CountsEachTestOnce(t *testing.T) {
 		"| there are no disks | 1 |\n",
 		"| not investigated yet | 1 |\n",
 		"| the test has not run yet, or the machine was too busy for a reliable result | 1 |\n",
-		"| " + exclusionReason("[Flaky]") + " | 1 |\n",
+		"| " + exclusionReason("[Flaky]", environment{}) + " | 1 |\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the table lacks %q:\n%s", want, got)

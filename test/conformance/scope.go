@@ -1,7 +1,6 @@
 package main
 
 import (
-	"iter"
 	"regexp"
 	"strings"
 )
@@ -14,42 +13,47 @@ func inScope(name string) bool {
 	return (strings.HasPrefix(name, "[sig-") || strings.HasPrefix(name, ofDriver) || strings.HasPrefix(name, nodeTestPrefix)) && !outOfScope.MatchString(name)
 }
 
-// exclusions lists why tests in scope are not run. The first match applies, and a test without a match runs. Remove the
-// entry for a missing feature when Tripod gains it.
+// exclusions lists why tests in scope are not run. The results table names the first match. Remove the entry for a
+// missing feature when Tripod gains it.
 var exclusions = []struct {
 	why   string
 	names *regexp.Regexp
+	// lifted reports whether a run has the missing prerequisite. It is nil if no run can have it.
+	lifted func(environment) bool
 }{
-	{"the feature is off by default in Kubernetes", regexp.MustCompile(`\[Feature:OffByDefault\]|\[Alpha\]|\[Feature:(NodeLogQuery|StorageVersionAPI)\]|\[DRA\].* with v1beta[12] API`)},
-	{"the test stops, starts or configures the kubelet process, or needs exclusive use of its host", regexp.MustCompile(`^e2e_node/(standalone|split_disk)_test|^e2e_node/.*(\[Serial\]|without PodReadyToStartContainersCondition)`)},
-	{"the test needs kubelet's unauthenticated port, which noded does not serve", regexp.MustCompile(`^e2e_node/summary_test`)},
-	{"the test needs an image with the same digest as in upstream's registry", regexp.MustCompile(`^e2e_node/image_id_test`)},
-	{"the test needs Windows nodes", regexp.MustCompile(`\[Feature:Windows`)},
-	{"the test needs a cloud provider or SSH access to cloud nodes", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
-	{"the test needs Internet access", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},
-	{"the test needs third-party CockroachDB images", regexp.MustCompile(`working CockroachDB cluster`)},
-	{"the test needs hardware, a kernel feature or additional software that the test hosts lack", regexp.MustCompile(`\[Feature:(GPUDevicePlugin|SELinux\w*|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|Flexvolumes)\]`)},
-	{"the test reconfigures CoreDNS pods, which Tripod does not run", regexp.MustCompile(`DNS configMap nameserver`)},
-	{"the test is a long-running performance or load test", regexp.MustCompile(`\[Feature:(\w+ResourceUsageTracking|PodGarbageCollector|PerformanceDNS|Networking-Performance)\]`)},
-	{"upstream marks the test as flaky", regexp.MustCompile(`\[Flaky\]`)},
-	{"the test disrupts nodes", regexp.MustCompile(`\[Disruptive\]`)},
-	{"the test hosts' kernel has neither an NFS server nor iSCSI", regexp.MustCompile(`\[Driver: (nfs3?|iscsi)\]|\[NFS\]|PersistentVolumes NFS|DynamicProvisioner External`)},
-	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`)},
-	{needsSidecarsReason, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
+	{"the feature is off by default in Kubernetes", regexp.MustCompile(`\[Feature:OffByDefault\]|\[Alpha\]|\[Feature:(NodeLogQuery|StorageVersionAPI)\]|\[DRA\].* with v1beta[12] API`), nil},
+	{"the test configures the kubelet process, or needs exclusive use of its host", regexp.MustCompile(`^e2e_node/(standalone|split_disk)_test|^e2e_node/.*(\[Serial\]|\[Disruptive\]|without PodReadyToStartContainersCondition)`), nil},
+	{"the test needs kubelet's unauthenticated port, which noded does not serve", regexp.MustCompile(`^e2e_node/summary_test`), nil},
+	{"the test needs an image with the same digest as in upstream's registry", regexp.MustCompile(`^e2e_node/image_id_test`), nil},
+	{"the test needs Windows nodes", regexp.MustCompile(`\[Feature:Windows`), nil},
+	{"the test needs a cloud provider", regexp.MustCompile(`\[Provider:(gce|aws|azure|openstack|vsphere|,)+\]|\[Feature:KubeletCredentialProviders\]|gce-localssd.*\[Disruptive\]`), nil},
+	{"the test needs Internet access", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`), nil},
+	{"the test needs third-party CockroachDB images", regexp.MustCompile(`working CockroachDB cluster`), nil},
+	{"the test needs FlexVolume, which Tripod does not support", regexp.MustCompile(`Flexvolumes`), nil},
+	{"the test needs hardware, a kernel feature or additional software that the test hosts lack", regexp.MustCompile(`\[Feature:(GPUDevicePlugin|SELinux\w*|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|DownwardAPIHugePages)\]`), nil},
+	{"the test reconfigures CoreDNS pods, which Tripod does not run", regexp.MustCompile(`DNS configMap nameserver`), nil},
+	{"the test is a long-running performance or load test", regexp.MustCompile(`\[Feature:(\w+ResourceUsageTracking|PodGarbageCollector|PerformanceDNS|Networking-Performance)\]`), nil},
+	{"upstream marks the test as flaky", regexp.MustCompile(`\[Flaky\]`), nil},
+	{"the test hosts' kernel has neither an NFS server nor iSCSI", regexp.MustCompile(`\[Driver: (nfs3?|iscsi)\]|\[NFS\]|PersistentVolumes NFS|NFSPersistentVolumes|DynamicProvisioner External`), nil},
+	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`), nil},
+	{"the test kills upstream's daemons by name, or looks for their iptables chains", regexp.MustCompile(`DaemonRestart|Services should work after restarting|should recreate its iptables rules`), nil},
+	{"the test looks for subPath mounts in kubelet's private directory", regexp.MustCompile(`subPath should (remount stale|unmount if pod)`), nil},
+	{needsSidecarsReason, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`), func(e environment) bool { return e.sidecars }},
+	{"the test needs the kernel's RBD client on two nodes, and only one emulated host has it", regexp.MustCompile(`\[Driver: replicated\.ceph.*(different|multiple) node`), nil},
+	{"the test needs the kernel's RBD client, and so takes minutes on an emulated host", regexp.MustCompile(`\[Driver: replicated\.ceph`), func(e environment) bool { return e.ceph && e.guest }},
+	{"the test needs the third-party snapshot-controller", regexp.MustCompile(`\[Feature:Volume(Group)?SnapshotDataSource\]`), func(e environment) bool { return e.snapshots }},
+	{"the test needs Ceph", regexp.MustCompile(`\[Driver: shared\.ceph`), func(e environment) bool { return e.ceph }},
+	{"the test needs a dual-stack cluster", regexp.MustCompile(`\[Feature:IPv6DualStack\]`), func(e environment) bool { return e.dualStack }},
+	{"the test needs a CoreDNS binary", regexp.MustCompile(`DNS should support configurable pod resolv\.conf`), func(e environment) bool { return e.coreDNS }},
 }
 
-// needsSidecarsReason is the exclusion reason for tests that need SIG Storage's sidecar images. images/build does not build
-// them; the tests run if their archives are present.
-const (
-	needsSidecarsReason = "the test needs third-party CSI sidecar images"
-	sidecarImagePrefix  = "registry.k8s.io/sig-storage/csi-"
-)
+const needsSidecarsReason = "the test needs third-party CSI sidecar images"
 
-// exclusionReason returns why a test in scope is not run, or "" if it runs.
-func exclusionReason(name string) string {
-	for _, h := range exclusions {
-		if h.names.MatchString(name) {
-			return h.why
+// exclusionReason returns why a test in scope is not run in an environment, or "" if it runs.
+func exclusionReason(name string, e environment) string {
+	for _, x := range exclusions {
+		if x.names.MatchString(name) && (x.lifted == nil || !x.lifted(e)) {
+			return x.why
 		}
 	}
 	return ""
@@ -58,17 +62,7 @@ func exclusionReason(name string) string {
 // isConformance reports whether a test belongs to the conformance suite.
 func isConformance(name string) bool { return strings.Contains(name, conformanceTag) }
 
-// nonConformanceFilter returns a predicate for the tests outside the conformance suite that can run with the given
-// images.
-func nonConformanceFilter(images iter.Seq[string]) func(name string) bool {
-	lifted := ""
-	for i := range images {
-		if strings.HasPrefix(i, sidecarImagePrefix) {
-			lifted = needsSidecarsReason
-		}
-	}
-	return func(name string) bool {
-		why := exclusionReason(name)
-		return inScope(name) && !isConformance(name) && (why == "" || why == lifted)
-	}
+// nonConformanceFilter returns a predicate for the tests outside the conformance suite that can run in an environment.
+func nonConformanceFilter(e environment) func(name string) bool {
+	return func(name string) bool { return inScope(name) && !isConformance(name) && exclusionReason(name, e) == "" }
 }

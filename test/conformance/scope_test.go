@@ -1,12 +1,9 @@
 package main
 
-import (
-	"slices"
-	"testing"
-)
+import "testing"
 
 func TestNonConformanceFilter_SelectsRunnableTests(t *testing.T) {
-	isOther := nonConformanceFilter(slices.Values([]string{"registry.k8s.io/pause:1"}))
+	isOther := nonConformanceFilter(environment{})
 	for name, want := range map[string]bool{
 		"[sig-apps] Job should run a job to completion [Conformance]":                                   false,
 		"[sig-apps] Job should delete pods when suspended":                                              true,
@@ -18,6 +15,8 @@ func TestNonConformanceFilter_SelectsRunnableTests(t *testing.T) {
 		"[sig-storage] CSI Volumes [Driver: csi-hostpath] should store data":                            false,
 		"[sig-storage] In-tree Volumes [Driver: local] [LocalVolumeType: dir] should access the volume": true,
 		"[sig-windows] Density": false,
+		"[sig-node] SSH [Provider:gce,aws,local,azure] should SSH to all nodes":         true,
+		"[sig-node] Something [Provider:gce,aws,local,azure] [Provider:gce] should run": false,
 	} {
 		if got := isOther(name); got != want {
 			t.Errorf("%s: got %v, want %v", name, got, want)
@@ -27,11 +26,20 @@ func TestNonConformanceFilter_SelectsRunnableTests(t *testing.T) {
 
 func TestNonConformanceFilter_SidecarImagesPresent(t *testing.T) {
 	const name = "[sig-storage] CSI Volumes [Driver: csi-hostpath] should store data"
-	if why := exclusionReason(name); why != needsSidecarsReason {
+	if why := exclusionReason(name, environment{}); why != needsSidecarsReason {
 		t.Errorf("got the exclusion reason %q, want the missing sidecar images", why)
 	}
-	if !nonConformanceFilter(slices.Values([]string{"registry.k8s.io/sig-storage/csi-attacher:v4"}))(name) {
+	if !nonConformanceFilter(environment{sidecars: true})(name) {
 		t.Error("the test is excluded although its images are present")
+	}
+}
+
+func TestNonConformanceFilter_NeedsEveryPrerequisite(t *testing.T) {
+	const name = "External Storage [Driver: shared.ceph.tripod.dev] snapshottable [Feature:VolumeSnapshotDataSource] should restore"
+	for e, want := range map[environment]bool{{ceph: true}: false, {snapshots: true}: false, {ceph: true, snapshots: true}: true} {
+		if got := nonConformanceFilter(e)(name); got != want {
+			t.Errorf("%+v: got %v, want %v", e, got, want)
+		}
 	}
 }
 

@@ -10,8 +10,11 @@ import (
 // conformanceTag marks the tests that conformance consists of.
 const conformanceTag = "[Conformance]"
 
-// serialTag marks those that need the cluster for themselves.
-const serialTag = "[Serial]"
+// These tags mark the tests that need the cluster for themselves.
+const (
+	serialTag     = "[Serial]"
+	disruptiveTag = "[Disruptive]"
+)
 
 // parseList reads what e2e.test -list-tests prints: a line a test, "file.go:12: name", between lines of prose.
 func parseList(out string) (names []string) {
@@ -47,7 +50,7 @@ func choose(all []string, kind func(name string) bool, focus, skip string) ([]st
 // split parts tests that may run side by side from those that need the cluster for themselves.
 func split(names []string) (parallel, serial []string) {
 	for _, name := range names {
-		if strings.Contains(name, serialTag) {
+		if strings.Contains(name, serialTag) || strings.Contains(name, disruptiveTag) {
 			serial = append(serial, name)
 		} else {
 			parallel = append(parallel, name)

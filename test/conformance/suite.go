@@ -27,6 +27,7 @@ type suite struct {
 	out     string   // directory of results
 	screen  io.Writer
 	node    *nodeRunner // set only for e2e_node tests
+	sshKey  string      // the key's file, if the hosts serve SSH
 }
 
 // list returns the names of all tests that e2e.test holds.
@@ -113,7 +114,11 @@ func (s suite) command(flags []string, dir string) []string {
 	if s.node != nil {
 		return s.node.command(flags)
 	}
-	return slices.Concat([]string{"run", filepath.Join(s.bin, "ginkgo")}, flags, []string{filepath.Join(s.bin, "e2e.test"), "--", "--provider=skeleton",
+	run, provider := []string{"run"}, "skeleton"
+	if s.sshKey != "" {
+		run, provider = append(run, "env", "KUBE_SSH_USER=root", "KUBE_SSH_KEY_PATH="+s.sshKey), "local"
+	}
+	return slices.Concat(run, []string{filepath.Join(s.bin, "ginkgo")}, flags, []string{filepath.Join(s.bin, "e2e.test"), "--", "--provider=" + provider,
 		"--kubeconfig=" + s.cluster.Kubeconfig(), "--kubectl-path=" + s.kubectl, "--num-nodes=" + strconv.Itoa(cluster.Hosts), "--minStartupPods=0", "--report-dir=" + dir,
 		"--non-blocking-taints=node-role.kubernetes.io/control-plane,guest"}, s.define())
 }

@@ -103,7 +103,7 @@ func renderResultsTable(r stateByTestName, causes map[string]string) string {
 		case failed:
 			fails[cmp.Or(causes[name], "not investigated yet")]++
 		case neverRun:
-			excluded[cmp.Or(exclusionReason(name), "the test has not run yet, or the machine was too busy for a reliable result")]++
+			excluded[cmp.Or(exclusionReason(name, environment{}), "the test has not run yet, or the machine was too busy for a reliable result")]++
 		}
 	}
 	var b strings.Builder

@@ -36,6 +36,8 @@ func TestCeph(t *testing.T) {
 		{"guest-volumes", testKernelClients},
 		{"guest-failover", testRBDFailover},
 		{"guest-osd", testBlockDeviceOSD},
+		{"upstream-shared", testUpstreamOnShared},
+		{"upstream-replicated", testUpstreamOnReplicated},
 	} {
 		if !t.Run(step.name, step.run) {
 			return
