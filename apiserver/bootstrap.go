@@ -126,7 +126,7 @@ func userBinding(name, role, user string) rbacv1.ClusterRoleBinding {
 // ensureBootstrap is the post-start hook: it repeats until the objects are as
 // above, or an operator has taken one over (its autoupdate annotation says
 // false). Extra rules and subjects that were added by hand stay. Only a hardened
-// server exits if it cannot write them.
+// server stays unready if it cannot write them.
 func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) error {
 	client, err := kubernetes.NewForConfig(hook.LoopbackClientConfig)
 	if err != nil {

@@ -17,11 +17,11 @@ import (
 )
 
 // maxRejectionTime is how long a hardened server retries while its bootstrap objects are rejected, for example by a
-// webhook. It then exits with the reason.
+// webhook. It then logs the reason and starts over.
 const maxRejectionTime = time.Minute
 
-// reconcileHardenedWithRetries retries reconcileHardened until it succeeds or ctx ends. An error ends the process, so
-// timeouts and throttling are retried without a limit: a restart would only add load to a cluster that is too slow.
+// reconcileHardenedWithRetries retries reconcileHardened until it succeeds or ctx ends. It retries timeouts and
+// throttling without a limit, and returns lasting rejections with the next step.
 func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interface) error {
 	var rejectedSince time.Time
 	var warned bool

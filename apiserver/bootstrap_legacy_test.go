@@ -50,3 +50,9 @@ func TestEnsureBootstrap_UnhardenedServerStartsDespiteFailingWebhook(t *testing.
 	requireNoError(t, webhooks.Delete(ctx, webhook, metav1.DeleteOptions{}))
 	poll.UntilNoError(t, within, "the rejected role is created without a restart", func() error { return getRole(rejected) })
 }
+
+func TestStartHooks_KeepUpstreamsNames(t *testing.T) {
+	if missing := start(t).server.MissingStartHooks(); len(missing) > 0 {
+		t.Errorf("the server has no hooks %q: update startHookWrappers", missing)
+	}
+}

@@ -27,11 +27,12 @@ metadata: {name: e2e-reject-cluster-roles}
 spec: {policyName: e2e-reject-cluster-roles, validationActions: [Deny]}
 `
 
-func TestUnreadyLeader_TransfersTheLeadership(t *testing.T) {
-	whole(t)
-	const role = "clusterrole/tripod:controller:attachdetach"
-	starting := leader(t)%hosts + 1
-	removePolicy := func() {
+const showInvocation = "systemctl show -p InvocationID --value controld"
+
+// rejectMissingRole deletes a built-in role, and rejects its creation until removePolicy is called.
+func rejectMissingRole(t *testing.T, role string) (removePolicy func()) {
+	t.Helper()
+	removePolicy = func() {
 		kubectl(t, "delete", "--ignore-not-found", "validatingadmissionpolicybinding,validatingadmissionpolicy", "e2e-reject-cluster-roles")
 	}
 	t.Cleanup(func() {
@@ -40,6 +41,14 @@ func TestUnreadyLeader_TransfersTheLeadership(t *testing.T) {
 	})
 	apply(t, "default", rejectClusterRoles)
 	kubectl(t, "delete", role)
+	return removePolicy
+}
+
+func TestUnreadyLeader_TransfersTheLeadership(t *testing.T) {
+	whole(t)
+	const role = "clusterrole/tripod:controller:attachdetach"
+	starting := leader(t)%hosts + 1
+	removePolicy := rejectMissingRole(t, role)
 	in(t, starting, "systemctl stop controld; systemctl start --no-block controld")
 	eventually(t, time.Minute, "the peer to wait only for the built-in roles", func() error {
 		waiting, err := tryIn(starting, "systemctl show -p StatusText --value controld")
@@ -48,7 +57,6 @@ func TestUnreadyLeader_TransfersTheLeadership(t *testing.T) {
 		}
 		return err
 	})
-	const showInvocation = "systemctl show -p InvocationID --value controld"
 	invocation := in(t, starting, showInvocation)
 
 	moveLeadership(t, starting)
@@ -72,6 +80,25 @@ func TestUnreadyLeader_TransfersTheLeadership(t *testing.T) {
 	removePolicy()
 	whole(t)
 	kubectl(t, "get", role)
+}
+
+func TestStartingPeer_OutlastsTheDeadlineOfUpstreamsHook(t *testing.T) {
+	whole(t)
+	const role = "clusterrole/system:controller:ttl-controller"
+	starting := leader(t)%hosts + 1
+	removePolicy := rejectMissingRole(t, role)
+	in(t, starting, "systemctl stop controld; systemctl start --no-block controld")
+	eventually(t, 2*time.Minute, "the peer to repeat the hook", func() error {
+		_, err := tryIn(starting, "journalctl -o cat _SYSTEMD_INVOCATION_ID=$(systemctl show -p InvocationID --value controld) | grep 'stays unready and retries.*rbac/bootstrap-roles'")
+		return err
+	})
+	invocation := in(t, starting, showInvocation)
+	removePolicy()
+	whole(t)
+	kubectl(t, "get", role)
+	if in(t, starting, showInvocation) != invocation {
+		t.Error("the peer has exited")
+	}
 }
 
 // moveLeadership makes the peer on a host the Raft leader.
