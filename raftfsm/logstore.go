@@ -88,7 +88,7 @@ func (l *walLog) open() error {
 	meta := newSegmentList(l.files, l.dir, l.log)
 	fail := func(err error) error {
 		if errors.Is(err, wal.ErrCorrupt) || errors.Is(err, errDamaged) {
-			return fmt.Errorf("the raft log is damaged (last file: %s): %w; the other peers have the data: remove this peer from the cluster, empty its directory and join it again", l.vfs.name(), err)
+			return fmt.Errorf("the raft log is damaged (last file: %s): %w; if the cluster has other peers, remove this one, empty its directory and join it again; otherwise restore a snapshot", l.vfs.name(), err)
 		}
 		return fmt.Errorf("open the raft log in %s (last file: %s): %w", l.dir, l.vfs.name(), err)
 	}

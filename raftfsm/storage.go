@@ -196,7 +196,7 @@ func (rs *raftStorage) checkLog(snap uint64) error {
 		return fmt.Errorf("read the raft log: %w", err)
 	}
 	if to, bad := rs.snaps.damagedAfter(snap); to != 0 && (last < to || first > snap+1) {
-		return fmt.Errorf("a snapshot is damaged, and the log in %s does not reach back to the one before: %w; the other peers have the data: remove this peer from the cluster, empty its directory and join it again", rs.env.cfg.Dir, bad)
+		return fmt.Errorf("a snapshot is damaged, and the log in %s does not reach back to the one before: %w; if the cluster has other peers, remove this one, empty its directory and join it again; otherwise restore a snapshot", rs.env.cfg.Dir, bad)
 	}
 	if last == 0 {
 		return nil
