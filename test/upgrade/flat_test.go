@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/client-go/rest"
+
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
@@ -62,12 +64,13 @@ type flatSite struct {
 }
 
 // TestUpgrade_FromFlatBundle installs a release from a flat bundle, as that release built it. The cluster then upgrades
-// itself to this tree, rolls back, upgrades again, gets a Debian 13 node, and restores a snapshot.
+// itself to this tree, rolls back and upgrades again under writes, gets a Debian 13 node, and restores a snapshot.
 func TestUpgrade_FromFlatBundle(t *testing.T) {
 	requireHistory(t)
 	s := installFlatSite(t)
 	first := s.Host(1)
 	stopMonitors := s.startMonitors(t)
+	writer := startWriter(t, []*rest.Config{first.RESTConfig(t), s.Host(2).RESTConfig(t)})
 	for _, step := range []struct{ script, version, kubectlPackage string }{
 		{"controld snapshot save /root/old.db; " + addNewBundle, s.oldVersion, "kubectl"},
 		// The release skips the bundle's suites, so the bundle is added again.
@@ -79,6 +82,14 @@ func TestUpgrade_FromFlatBundle(t *testing.T) {
 		s.checkPeers(t, step.version, step.kubectlPackage)
 	}
 	stopMonitors()
+	for _, h := range s.Hosts()[:2] {
+		lost, err := writer.stopAndFindLostWrites(t.Context(), h.Client(t))
+		if _, writes := writer.takeLongestGap(); err != nil || len(lost) > 0 || writes == 0 {
+			t.Errorf("%s: got the error %v, and of %d acknowledged writes these are lost: %v", h, err, writes, lost)
+		} else {
+			t.Logf("%s has all %d acknowledged writes", h, writes)
+		}
+	}
 
 	// The host must repair the apt sources that the release's setup overwrites.
 	first.Run(t, "/srv/files/old/setup; grep -q file:/srv/files "+supplySources)
