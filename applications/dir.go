@@ -33,8 +33,19 @@ type entry struct {
 	fileMetadataHash string
 	// fileModesAndOwners lists the files' modes and owners, so that fixing them triggers a new sync.
 	fileModesAndOwners string
-	err                error
+	// possibleRenames has an element for each combination of the ignored files that may have been manifests.
+	possibleRenames []possibleRename
+	err             error
 }
+
+// possibleRename is the fileMetadataHash that an entry had if some ignored files were manifests. file is one of them.
+type possibleRename struct{ file, earlierHash string }
+
+// maxPossibleRenames allows every combination of eight files.
+const maxPossibleRenames = 1<<8 - 1
+
+// lastSuffix matches what a rename has appended to a manifest's name, such as .bak.
+var lastSuffix = regexp.MustCompile(`(~|\.[^./]+)$`)
 
 var manifestExtensions = []string{".yaml", ".yml", ".json"}
 
@@ -118,7 +129,12 @@ func (e *entry) addPath(path, originalPath string, depth int) error {
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
 			e.fileModesAndOwners += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
 		}
-		e.fileMetadataHash = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.fileMetadataHash, originalPath, fi.Size(), " ", fi.ModTime().UnixNano())))
+		e.fileMetadataHash = extendHash(e.fileMetadataHash, originalPath, fi)
+		for i, r := range e.possibleRenames {
+			e.possibleRenames[i].earlierHash = extendHash(r.earlierHash, originalPath, fi)
+		}
+	case fi.Mode().IsRegular():
+		e.addIgnoredFile(path, fi)
 	case fi.IsDir():
 		e.dirs = append(e.dirs, path)
 		names, err := os.ReadDir(path)
@@ -128,6 +144,32 @@ func (e *entry) addPath(path, originalPath string, depth int) error {
 			}
 		}
 		return err
+	}
+	return nil
+}
+
+func extendHash(hash, path string, fi fs.FileInfo) string {
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, hash, path, fi.Size(), " ", fi.ModTime().UnixNano())))
+}
+
+// addIgnoredFile notes a file such as db.yaml.bak if there is no db.yaml.
+func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
+	original := lastSuffix.ReplaceAllString(path, "")
+	if !isManifest(original) || slices.Contains(e.files, original) || len(e.possibleRenames) >= maxPossibleRenames {
+		return
+	}
+	for _, r := range append(slices.Clone(e.possibleRenames), possibleRename{earlierHash: e.fileMetadataHash}) {
+		e.possibleRenames = append(e.possibleRenames, possibleRename{path, extendHash(r.earlierHash, original, fi)})
+	}
+}
+
+// checkNotRenamed fails if the only change since the entry had storedHash is that manifests got ignored names. The
+// backup of an earlier version gives another hash.
+func (e entry) checkNotRenamed(storedHash string) error {
+	for _, r := range e.possibleRenames {
+		if r.earlierHash == storedHash {
+			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or its objects are pruned when you remove it or change another manifest of the application", r.file)
+		}
 	}
 	return nil
 }
@@ -197,7 +239,7 @@ func (e entry) readManifests(warn func(string)) ([]byte, error) {
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].err)
+		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].possibleRenames, entries[name].err)
 	}
 	return state
 }

@@ -279,3 +279,28 @@ func TestDirectory_EarlierBackupDoesNotPreventRemoval(t *testing.T) {
 		c.wantHistory("+ConfigMap/a -ConfigMap/a")
 	})
 }
+
+func TestDirectory_RenameInSubdirectoryPrunesNothing(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
+		for _, file := range []string{"a.yaml", "b.yaml~", "b.yaml", "c.yaml", "d.yaml"} {
+			c.writeManifestFile("shop/"+file, configMap(file[:1], ""))
+		}
+		c.syncDirectory()
+		c.takeHistory()
+		for from, to := range map[string]string{"shop/b.yaml": "shop/b.yaml.bak", "shop/c.yaml": "shop/c.yaml.off"} {
+			must(c.T, os.Rename(c.manifestPath(from), c.manifestPath(to)))
+			c.syncDirectory()
+			c.wantHistory("")
+			c.wantState("shop", Broken, "ignored name")
+		}
+		must(c.T, os.Rename(c.manifestPath("shop/c.yaml.off"), c.manifestPath("shop/c.yaml")))
+		before := fingerprint(scanDirectory(c.watcher.Dir))
+		c.uninstall("shop/b.yaml.bak")
+		c.wantHistory("-ConfigMap/b") // The backup of an earlier version does not prevent that.
+		c.wantState("shop", Applied, "")
+		if fingerprint(scanDirectory(c.watcher.Dir)) == before {
+			c.Error("got the same fingerprint after the renamed file was removed, want a change that starts a sync")
+		}
+	})
+}

@@ -74,6 +74,9 @@ func (s *directorySync) readChanges() map[string][]byte {
 			s.ledger[name] = e.fileMetadataHash
 			continue
 		}
+		if err == nil && r != nil {
+			err = e.checkNotRenamed(s.ledger[name])
+		}
 		var manifests []byte
 		if err == nil {
 			delete(s.fileWarnings, name)
