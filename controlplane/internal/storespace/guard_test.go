@@ -199,6 +199,17 @@ func TestMemoryMonitor_SmallestPeerDecides(t *testing.T) {
 	})
 }
 
+func TestMemoryMonitor_NamesThePeerWithTheLargestHeap(t *testing.T) {
+	for used, want := range map[int64]string{100: "520 MiB are in use on peer first", 600: "600 MiB are in use on peer second"} {
+		p := newTestPeer(520)
+		p.others = []raftfsm.PeerStatus{{Member: raftfsm.Member{ID: 2, Name: "second"}, Reachable: true, Memory: raftfsm.MemoryUsage{Used: used << 20, Capacity: 8 << 30}}}
+		p.Memory.poll(t.Context())
+		if got := p.Memory.Warnings()[0].Message; !strings.Contains(got, want) || !strings.Contains(got, "memory of peer first") {
+			t.Errorf("got %q, want %q and the limit of peer first", got, want)
+		}
+	}
+}
+
 func TestMemoryMonitor_CollectsOnlyNearTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTestPeer(300)

@@ -59,11 +59,13 @@ func (m *MemoryMonitor) Local() raftfsm.MemoryUsage {
 }
 
 func (m *MemoryMonitor) usage() usage {
-	u := usage{MemoryUsage: m.Local(), smallestPeer: m.Name, storeSize: m.Store.Size()}
+	u := usage{MemoryUsage: m.Local(), largestHeapPeer: m.Name, smallestPeer: m.Name, storeSize: m.Store.Size()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, other := range m.others {
-		u.Used = max(u.Used, other.Used)
+		if other.Used > u.Used {
+			u.Used, u.largestHeapPeer = other.Used, other.name
+		}
 		if other.Capacity > 0 && (other.Capacity < u.Capacity || u.Capacity == 0) {
 			u.Capacity, u.smallestPeer = other.Capacity, other.name
 		}
