@@ -146,7 +146,6 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	led := svc.leader(ctx, o.Config, o.Out) != ""
 	o.announce(info, s.Revision(), r, led, say)
-	announceSecurityChange(o.Config.StateDir, s, say)
 	if o.BackupSet != nil && !o.Alone {
 		if err := o.replaceHosts(ctx, s, keys.Keyring, say); err != nil {
 			return err
@@ -157,10 +156,10 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		o.Preview(ctx, s, keys.Active.Path, o.Out)
 	}
 	if o.DryRun || !o.Yes {
-		if o.ReadLiveState != nil {
-			if err := o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say); err != nil {
-				return err
-			}
+		if o.ReadLiveState == nil {
+			announceSecurityChange(o.Config.StateDir, s, nil, say)
+		} else if err := o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say); err != nil {
+			return err
 		}
 		return unconfirmedResult(o.DryRun)
 	}

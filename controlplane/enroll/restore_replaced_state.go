@@ -58,6 +58,7 @@ func (o *RestoreOptions) readReplacedForPreview(r restoreTarget, printf func(str
 // prepareState turns the snapshot s into the first state of the new cluster, and prints what differs from a plain
 // rollback. It changes only s, so that the preview can run it too. replaced is nil if that state is lost.
 func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, r restoreTarget, keys *restoreKeys, printf func(string, ...any)) error {
+	announceSecurityChange(o.Config.StateDir, s, replaced, printf)
 	if err := o.Revision.raiseAbove(s, replaced, printf); err != nil {
 		return err
 	}

@@ -10,11 +10,18 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// announceSecurityChange tells the operator if restoring s changes the settings of a hardened cluster.
-func announceSecurityChange(stateDir string, s *store.Store, printf func(string, ...any)) {
-	current, err := security.Load(stateDir)
-	if err != nil || !current.Hardened() {
-		return // A damaged copy must not prevent a restore.
+// announceSecurityChange tells the operator if restoring s changes the settings of a hardened cluster. It prefers
+// the settings in replaced, which may be nil, because the peer's copy lags behind while hardening is in progress.
+func announceSecurityChange(stateDir string, s, replaced *store.Store, printf func(string, ...any)) {
+	current, _ := security.Load(stateDir) // A damaged copy must not prevent a restore.
+	if replaced != nil {
+		var stored security.Settings
+		if _, err := (records.Store{Local: replaced}).Get(security.Key, &stored); err == nil && stored.Hardened() {
+			current = stored
+		}
+	}
+	if !current.Hardened() {
+		return
 	}
 	var restored security.Settings
 	if _, err := (records.Store{Local: s}).Get(security.Key, &restored); err != nil || restored == current {

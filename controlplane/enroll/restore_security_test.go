@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -30,9 +31,20 @@ func TestRestore_AnnouncesChangedSecuritySettings(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := ""
-		announceSecurityChange(dir, s, func(format string, a ...any) { got += fmt.Sprintf(format, a...) })
+		announceSecurityChange(dir, s, nil, func(format string, a ...any) { got += fmt.Sprintf(format, a...) })
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("from %q to %q: got %q, want %q", c.current, c.snapshot, got, c.want)
 		}
+	}
+}
+
+func TestRestore_AnnouncesTheLossOfHardeningThatThePeerHasNotApplied(t *testing.T) {
+	_, document := hardenedDocuments(t)
+	record, err := json.Marshal(security.NewRecord(security.Settings{Profile: security.CIS}))
+	must(t, err)
+	snapshot, replaced := stateWithDocument(t, document, 100, nil), stateWithDocument(t, document, 200, map[string]string{security.Key: string(record)})
+	got, err := restoreInMemory(t, peerWithDocument(t, document), snapshot, replaced)
+	if want := "current:  cis profile"; err != nil || !strings.Contains(got, want) {
+		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }
