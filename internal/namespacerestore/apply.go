@@ -131,6 +131,8 @@ func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, mayPostpone boo
 			if retrying {
 				postpone = postpone && isWebhookDown(err, step.saved.GetNamespace())
 				again = append(again, step)
+			} else if err != nil && isWebhookDown(err, step.saved.GetNamespace()) {
+				step.Error += "; the webhook runs in this namespace: if it blocks its own pods, set its failurePolicy to Ignore until the command has succeeded"
 			}
 			if !retrying || !reported {
 				progress(step, retrying)

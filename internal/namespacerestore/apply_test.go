@@ -128,6 +128,25 @@ func TestApply_WorkloadsWaitOnlyForWebhooksOfOtherNamespaces(t *testing.T) {
 	}
 }
 
+func TestApply_ExplainsHowToPassTheNamespacesOwnWebhook(t *testing.T) {
+	for namespace, wantAdvice := range map[string]bool{"shop": true, "other": false} {
+		synctest.Test(t, func(t *testing.T) {
+			api := fakeAPI(t, shop)
+			api.PrependReactor("create", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
+				return true, nil, apierrors.NewInternalError(errors.New(`failed calling webhook "h": Post "https://hook.` + namespace + `.svc:443/"`))
+			})
+			plan, err := NewPlan(stateOf(t, shop, statefulSet, source("v1 Secret", "a", "type: Opaque")), stateOf(t, shop), Options{})
+			must(t, err)
+			cluster := &Cluster{Client: api, Mapper: testrestmapper.TestOnlyStaticRESTMapper(scheme.Scheme), RetryFor: time.Minute}
+			var got string
+			err = cluster.Apply(t.Context(), plan, func(step *Step, _ bool) { got = step.Error })
+			if err == nil || strings.Contains(got, "failurePolicy") != wantAdvice {
+				t.Errorf("webhook in %s: got %v and the step's error %q, want a failure, with advice: %t", namespace, err, got, wantAdvice)
+			}
+		})
+	}
+}
+
 func TestApply_StatefulSetScaledUpAfterPlanning(t *testing.T) {
 	api := fakeAPI(t, shop, database(5, "Delete"), databaseAutoscaler(1, 5))
 	writes, err := applyTo(t, api, stateOf(t, shop, databaseAutoscaler(1, 2)), stateOf(t, shop, database(2, "Delete"), databaseAutoscaler(1, 5)))
