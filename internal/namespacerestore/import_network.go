@@ -97,7 +97,8 @@ func (p *importPlanner) convertPools() error {
 			Pools []struct {
 				Name, Protocol string
 				Addresses      []string
-				AvoidBuggyIPs  bool `json:"avoid-buggy-ips"`
+				AvoidBuggyIPs  bool            `json:"avoid-buggy-ips"`
+				Advertisements []bgpAttributes `json:"bgp-advertisements"`
 			} `json:"address-pools"`
 		}
 		if err := yaml.Unmarshal([]byte(text(o, "data", "config")), &config); err != nil {
@@ -107,6 +108,9 @@ func (p *importPlanner) convertPools() error {
 			var warnings []string
 			if old.AvoidBuggyIPs {
 				warnings = []string{buggyIPsWarning}
+			}
+			for _, attributes := range old.Advertisements {
+				warnings = append(warnings, attributes.warnings("a BGP advertisement")...)
 			}
 			add(old.Name, old.Addresses, nil, warnings, false, old.Protocol == "bgp")
 		}
@@ -153,6 +157,36 @@ func advertisementWarnings(o *object) (warnings []string) {
 	} {
 		if len(items(o, "spec", setting.key))+len(texts(o, "spec", setting.key)) > 0 {
 			warnings = append(warnings, fmt.Sprintf("%s of %s %s is dropped: %s", setting.key, o.GetKind(), o.GetName(), setting.effect))
+		}
+	}
+	attributes := bgpAttributes{
+		Communities: texts(o, "spec", "communities"), LocalPref: number(o, "spec", "localPref"),
+		AggregationLength: number(o, "spec", "aggregationLength"), AggregationLengthV6: number(o, "spec", "aggregationLengthV6"),
+	}
+	return append(warnings, attributes.warnings(o.GetKind()+" "+o.GetName())...)
+}
+
+// bgpAttributes are the route settings of a BGP advertisement. The tags are the keys in the ConfigMap of MetalLB before 0.13.
+type bgpAttributes struct {
+	Communities         []string `json:"communities"`
+	LocalPref           int64    `json:"localpref"`
+	AggregationLength   int64    `json:"aggregation-length"`
+	AggregationLengthV6 int64    `json:"aggregation-length-v6"`
+}
+
+// warnings names the attributes that differ from MetalLB's defaults.
+func (a bgpAttributes) warnings(advertisement string) (warnings []string) {
+	for _, setting := range []struct {
+		isSet       bool
+		key, effect string
+	}{
+		{len(a.Communities) > 0, "communities", "set the pool's spec.bgp.communities"},
+		{a.LocalPref != 0, "localPref", "set the pool's spec.bgp.localPreference"},
+		{a.AggregationLength != 0 && a.AggregationLength != 32, "aggregationLength", "each address is announced as a /32"},
+		{a.AggregationLengthV6 != 0 && a.AggregationLengthV6 != 128, "aggregationLengthV6", "each address is announced as a /128"},
+	} {
+		if setting.isSet {
+			warnings = append(warnings, fmt.Sprintf("%s of %s is dropped: %s", setting.key, advertisement, setting.effect))
 		}
 	}
 	return warnings

@@ -39,6 +39,38 @@ func TestConvertPools_ConvertsOrReportsRestrictions(t *testing.T) {
 	}
 }
 
+func TestConvertPools_ReportsBGPAttributes(t *testing.T) {
+	resources := func(spec string) []string {
+		return []string{source("metallb.io/v1beta1 IPAddressPool", "office", "spec: {}"), source("metallb.io/v1beta1 BGPAdvertisement", "edge", "spec: "+spec)}
+	}
+	legacy := func(advertisement string) []string {
+		return []string{`{apiVersion: v1, kind: ConfigMap, metadata: {name: config},
+			data: {config: "address-pools: [{name: office, protocol: bgp, bgp-advertisements: [` + advertisement + `]}]"}}`}
+	}
+	all := []string{"communities", "localPref", "aggregationLength", "aggregationLengthV6"}
+	for name, c := range map[string]struct{ sources, want []string }{
+		"resources":          {resources("{communities: ['64512:1'], localPref: 50, aggregationLength: 24, aggregationLengthV6: 64}"), all},
+		"ConfigMap":          {legacy("{communities: ['64512:1'], localpref: 50, aggregation-length: 24, aggregation-length-v6: 64}"), all},
+		"resource defaults":  {resources("{aggregationLength: 32, aggregationLengthV6: 128}"), nil},
+		"ConfigMap defaults": {legacy("{aggregation-length: 32}"), nil},
+	} {
+		p := &importPlanner{old: oldCluster{}, plan: newImportPlan()}
+		for _, source := range c.sources {
+			o := parseObject(t, source)
+			p.old.in("metallb-system").objects[refOf(o)] = o
+			p.old.in("metallb-system").dropGenerated()
+		}
+		must(t, p.convertPools())
+		var got []string
+		for _, warning := range p.plan.AddressPools[0].Warnings {
+			got = append(got, strings.Fields(warning)[0])
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got warnings about %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 func TestConvertService_NamesThePoolOfATripodSource(t *testing.T) {
 	p := &importPlanner{old: oldCluster{}, plan: newImportPlan()}
 	o := parseObject(t, source("network.tripod.dev/v1 AddressPool", "office", "spec: {addresses: [192.0.2.0/24]}"))
