@@ -93,8 +93,12 @@ func (v Inventory) Blobs() map[digest.Digest]int64 {
 	return all
 }
 
-// HasImage reports whether a complete image matches a normalized reference, by tag or by digest.
+// HasImage reports whether a complete image matches a normalized reference, by tag or by digest. As in the supply,
+// localhost/NAME also matches a pushed image.
 func (v Inventory) HasImage(name string) bool {
+	if strings.HasPrefix(name, "localhost/") && v.HasImage(oci.Pushed(name)) {
+		return true
+	}
 	repository, sum, _ := strings.Cut(name, "@")
 	return slices.ContainsFunc(v.Items, func(i Item) bool {
 		_, hasManifest := i.Blobs[digest.Digest(sum)]

@@ -42,6 +42,23 @@ func TestRead_ReturnsReliableItems(t *testing.T) {
 	}
 }
 
+func TestHasImage_LocalhostNamesAPushedImage(t *testing.T) {
+	sum := digest.FromString("manifest")
+	v := Inventory{Items: []Item{
+		{Kind: Image, Name: "tripod.local/localhost/pushed:1", Blobs: map[digest.Digest]int64{sum: 8}},
+		{Kind: Image, Name: "localhost/added:1"},
+		{Kind: Image, Name: "tripod.local/registry:5000/app:1"},
+	}}
+	for name, want := range map[string]bool{
+		"localhost/pushed:1": true, "localhost/pushed@" + sum.String(): true, "localhost/added:1": true,
+		"localhost/pushed:2": false, "registry:5000/app:1": false,
+	} {
+		if got := v.HasImage(name); got != want {
+			t.Errorf("HasImage(%s): got %t, want %t", name, got, want)
+		}
+	}
+}
+
 func TestRead_RejectsOtherFiles(t *testing.T) {
 	for text, want := range map[string]string{
 		``:                           "not an inventory",
