@@ -33,6 +33,7 @@ type Server struct {
 	apps    *apps.Manager
 	apt     *aptConfigurator
 	desired *desiredStateProvider
+	stalls  supplyStallDetector
 }
 
 // Open opens the blob directory and returns a Server. A failure is only logged, because keeping the peer running
@@ -77,10 +78,13 @@ func (s *Server) SupplyFeature() feature.Feature {
 			return warnings
 		},
 		Check: func(ctx context.Context, status *peer.Status) []health.Warning {
-			revocations := s.RevocationWarnings(ctx, status.Peers)
+			others, _ := s.otherPeers()
+			stalled := make(chan []health.Warning, 1) // The requests are concurrent, so that a slow peer delays the status once.
+			go func() { stalled <- s.stalls.warnings(ctx, others, status.Peers) }()
+			warnings := append(health.FromMessages(health.RevokedKeyTrusted, "", s.RevocationWarnings(ctx, status.Peers)...), <-stalled...)
 			status.Supply.Notes = s.VersionNotes(status.Peers, status.Nodes)
-			status.Supply.Worries = append(status.Supply.Worries, revocations...)
-			return health.FromMessages(health.RevokedKeyTrusted, "", revocations...)
+			status.Supply.Worries = append(status.Supply.Worries, health.Messages(warnings)...)
+			return warnings
 		},
 	}
 }
