@@ -22,16 +22,24 @@ func Feature(connect func() (kubernetes.Interface, error)) feature.Feature {
 		if err != nil {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		defer cancel()
-		list, err := client.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: namespacerestore.UnstartedImports, ResourceVersion: "0"})
-		if err != nil || len(list.Items) == 0 {
+		names := UnstartedImports(ctx, client)
+		if len(names) == 0 {
 			return nil
-		}
-		var names []string
-		for _, namespace := range list.Items {
-			names = append(names, namespace.Name)
 		}
 		return []health.Warning{health.Newf(health.ImportHeld, "", "these imported namespaces have not been started: %s; after a restore their volumes may have newer data, so copy only into empty volumes", strings.Join(names, ", "))}
 	}}
+}
+
+// UnstartedImports returns the namespaces that wait for `controld import start`, or nil if the API does not answer.
+func UnstartedImports(ctx context.Context, client kubernetes.Interface) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	list, err := client.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: namespacerestore.UnstartedImports, ResourceVersion: "0"})
+	if err != nil {
+		return nil
+	}
+	for _, namespace := range list.Items {
+		names = append(names, namespace.Name)
+	}
+	return names
 }

@@ -39,5 +39,17 @@ func (e Explainer) Explain(ctx context.Context, q peer.WhyQuery) (peer.Why, erro
 }
 
 func (e Explainer) explainLocally(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
-	return e.Workload(ctx, q.Kind, q.Namespace, q.Name)
+	client, err := e.API.Client()
+	if err != nil {
+		return peer.Why{}, err
+	}
+	why, err := e.Workload(ctx, q.Kind, q.Namespace, q.Name)
+	if err != nil {
+		return why, explainMissingObject(ctx, client, q.Namespace, err)
+	}
+	switch why.Kind {
+	case "namespace", "namespaces", "ns":
+		why.Waits = append(why.Waits, importWaits(ctx, client, q.Name)...)
+	}
+	return why, nil
 }

@@ -1,0 +1,30 @@
+package why
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/namespacerestore"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// explainMissingObject adds to a NotFound error that an import may hold the object. The original text stays at the end,
+// where the package remote looks for it.
+func explainMissingObject(ctx context.Context, client kubernetes.Interface, namespace string, err error) error {
+	if !apierrors.IsNotFound(err) || len(importWaits(ctx, client, namespace)) == 0 {
+		return err
+	}
+	return fmt.Errorf("the imported workloads of namespace %s are held until you run `controld import start`: %w", namespace, err)
+}
+
+// importWaits returns a wait if a namespace was imported and has not been started.
+func importWaits(ctx context.Context, client kubernetes.Interface, namespace string) []peer.WhyWait {
+	if !slices.Contains(namespacerestore.UnstartedImports(ctx, client), namespace) {
+		return nil
+	}
+	return []peer.WhyWait{{For: "its imported workloads to be started with `controld import start`", By: "you"}}
+}

@@ -1,0 +1,48 @@
+package why
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+type fakeAPI struct {
+	feature.API
+	client kubernetes.Interface
+}
+
+func (a fakeAPI) Client() (kubernetes.Interface, error) { return a.client, nil }
+
+// newExplainer returns an Explainer whose controllers know no waits, and fail with err.
+func newExplainer(err error, objects ...runtime.Object) Explainer {
+	return Explainer{
+		Peer:     &feature.Peer{API: fakeAPI{client: fake.NewClientset(objects...)}},
+		Workload: func(_ context.Context, kind, _, _ string) (peer.Why, error) { return peer.Why{Kind: kind}, err },
+	}
+}
+
+func TestExplain_NamesTheImportHold(t *testing.T) {
+	notFound := apierrors.NewNotFound(corev1.Resource("pods"), "web")
+	for state, held := range map[string]bool{"held": true, "started": false} {
+		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{"tripod.dev/import": state}}}
+		_, err := newExplainer(notFound, namespace).explainLocally(t.Context(), peer.WhyQuery{Kind: "pod", Namespace: "shop", Name: "web"})
+		if got := fmt.Sprint(err); strings.Contains(got, "controld import start") != held || !strings.HasSuffix(got, notFound.Error()) {
+			t.Errorf("pod in a %s namespace: got %q, want the original error at the end, and the command: %t", state, got, held)
+		}
+		why, err := newExplainer(nil, namespace).explainLocally(t.Context(), peer.WhyQuery{Kind: "ns", Name: "shop"})
+		if err != nil || strings.Contains(fmt.Sprint(why.Waits), "controld import start") != held {
+			t.Errorf("%s namespace: got %v, %v, want a wait for the command: %t", state, why.Waits, err, held)
+		}
+	}
+}
