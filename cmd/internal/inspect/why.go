@@ -23,12 +23,13 @@ func (p Program) WhyCommand() *cobra.Command {
 			"pod. " + p.WhyHelp + "\n\n" +
 			"With the KIND node, explain why a host is on, off or fenced.",
 		Example: p.examples(`  PROGRAM why deployment shop/web
-  PROGRAM why pvc shop/data-db-0
+  PROGRAM why pvc/data-db-0 -n shop
   PROGRAM why namespace shop
   PROGRAM why node worker-3`),
 		ValidArgsFunction: cli.Positional(cli.Values("deployment", "statefulset", "job", "pvc", "service", "namespace", "pod", "node")),
-		Args:              cobra.ExactArgs(2),
+		Args:              func(c *cobra.Command, args []string) error { return cobra.ExactArgs(2)(c, splitKindAndName(args)) },
 		RunE: func(c *cobra.Command, args []string) error {
+			args = splitKindAndName(args)
 			namespace, err := p.Source.DefaultNamespace()
 			if err != nil {
 				return err
@@ -50,6 +51,16 @@ func (p Program) WhyCommand() *cobra.Command {
 	})
 	c.Flags().StringVarP(&namespaceFlag, "namespace", "n", "", "namespace of the object, unless its name includes one")
 	return c
+}
+
+// splitKindAndName turns kubectl's form KIND/NAME into two arguments.
+func splitKindAndName(args []string) []string {
+	if len(args) == 1 {
+		if kind, name, _ := strings.Cut(args[0], "/"); kind != "" && name != "" {
+			return []string{kind, name}
+		}
+	}
+	return args
 }
 
 func printWhy(out io.Writer, w peer.Why) error {

@@ -38,13 +38,24 @@ func (echoSource) Why(_ context.Context, q peer.WhyQuery) (peer.Why, error) {
 }
 
 func TestWhy_SelectsTheNamespace(t *testing.T) {
-	for line, want := range map[string]string{"pod web": "default/web", "pod web -n shop": "shop/web", "pod lab/web -n shop": "lab/web"} {
+	for line, want := range map[string]string{
+		"pod web": "default/web", "pod web -n shop": "shop/web", "pod lab/web -n shop": "lab/web",
+		"pod/web": "pod default/web", "pod/web -n shop": "pod shop/web", "pod/lab/web": "pod lab/web", "ns/shop": "ns shop",
+	} {
 		var out strings.Builder
 		c := Program{Source: echoSource{}}.WhyCommand()
 		c.SetOut(&out)
 		c.SetArgs(strings.Fields(line))
 		if err := c.Execute(); err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("%s: got %q, %v, want %s", line, out.String(), err, want)
+		}
+	}
+}
+
+func TestWhy_RequiresAKindAndAName(t *testing.T) {
+	for _, line := range []string{"pod", "pod/", "/web", "pod shop web"} {
+		if c := (Program{}).WhyCommand(); c.ValidateArgs(strings.Fields(line)) == nil {
+			t.Errorf("%s: got no error, want a usage error", line)
 		}
 	}
 }
