@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"sync"
 
 	"golang.org/x/time/rate"
 	"k8s.io/client-go/kubernetes"
@@ -34,7 +35,7 @@ func (s Server) Feature() feature.Feature {
 		hostapi.Handle(inspectapi.WhatifRoute, limit(2, s.Whatif)),
 		hostapi.Handle(inspectapi.WarningsRoute, limit(4, s.Warnings)),
 		hostapi.Handle(inspectapi.ReportRoute, limit(1, s.report)),
-		hostapi.Handle(inspectapi.NamespacedWhyRoute, s.requireObjectAccess(limit(4, s.filteredWhy))),
+		hostapi.Handle(inspectapi.NamespacedWhyRoute, s.requireObjectAccess(limitPerNamespace(limit(4, s.filteredWhy)))),
 	}}
 }
 
@@ -57,6 +58,19 @@ func limit[Request, Response any](n int, serve func(context.Context, Request) (R
 		if err := starts.Wait(ctx); err != nil {
 			return response, err
 		}
+		return serve(ctx, q)
+	}
+}
+
+// limitPerNamespace allows one call at a time for each namespace, so that a tenant cannot take all slots of a shared
+// limit. A limit for each user would not hold, because a tenant can create ServiceAccounts.
+func limitPerNamespace(serve whyFunc) whyFunc {
+	var busy sync.Map
+	return func(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
+		if _, found := busy.LoadOrStore(q.Namespace, true); found {
+			return peer.Why{}, hostapi.WithStatus(http.StatusTooManyRequests, errors.New("the peer is busy with another request for this namespace: try again shortly"))
+		}
+		defer busy.Delete(q.Namespace)
 		return serve(ctx, q)
 	}
 }

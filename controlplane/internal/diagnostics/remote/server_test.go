@@ -128,6 +128,25 @@ func TestLimit_RefusesCallsOnlyWhileBusy(t *testing.T) {
 	}
 }
 
+func TestLimitPerNamespace_AdmitsOtherNamespaces(t *testing.T) {
+	var serve whyFunc
+	serve = limitPerNamespace(func(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
+		if q.Name == "first" {
+			for namespace, want := range map[string]int{"shop": http.StatusTooManyRequests, "bank": 0} {
+				if _, err := serve(ctx, peer.WhyQuery{Namespace: namespace}); statusCode(err) != want {
+					t.Errorf("%s during a call for shop: got %v, want status %d", namespace, err, want)
+				}
+			}
+		}
+		return peer.Why{}, nil
+	})
+	for _, name := range []string{"first", "second"} {
+		if _, err := serve(t.Context(), peer.WhyQuery{Namespace: "shop", Name: name}); err != nil {
+			t.Errorf("%s call: got %v, want success", name, err)
+		}
+	}
+}
+
 func TestStatus_OmitsApplicationErrors(t *testing.T) {
 	const message = "application shop is Failing (invalid value (hunter2)): see `controld applications`"
 	const want = "application shop is Failing: see `controld applications`"
