@@ -95,6 +95,7 @@ func TestFilter_OmitsOtherNamespaces(t *testing.T) {
 		"an address: 192.0.2.1 belongs to Service bank/web",
 		"claim data waits for volume pv1, which is bound to bank/data",
 		"pod web to be scheduled: the budget bank/db allows no eviction",
+		"pod web to start: its last warning is FailedMount: the volume is in use by bank/db",
 		"1 of 3: node(s) run bank/db",
 		`a step that failed and is being retried: create pod: failed calling webhook "check.bank.svc"`,
 		"smallest fix: needs a toleration of tenant=bank:NoSchedule on 1 node",

@@ -48,6 +48,8 @@ func (e Explainer) explainLocally(ctx context.Context, q peer.WhyQuery) (peer.Wh
 		return why, explainMissingObject(ctx, client, q.Namespace, err)
 	}
 	switch why.Kind {
+	case "pod", "pods", "po":
+		why.Waits = append(why.Waits, podEventWaits(ctx, client, q.Namespace, q.Name)...)
 	case "namespace", "namespaces", "ns":
 		why.Waits = append(why.Waits, importWaits(ctx, client, q.Name)...)
 	}
