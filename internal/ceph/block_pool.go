@@ -95,6 +95,7 @@ func (p BlockPool) createNamespace(ctx context.Context, volume string) error {
 }
 
 func (p BlockPool) removePartialImages(ctx context.Context, volume string, images []string) error {
+	p.Client.CallTimeout = 0
 	for _, image := range images {
 		if !strings.HasPrefix(image, partialPrefix) {
 			continue
@@ -177,6 +178,7 @@ func (p BlockPool) checkNotOpen(ctx context.Context, volume string) error {
 
 // removeDeletedImage frees the space of a deleted volume that no snapshot needs. It removes the namespace when it is empty.
 func (p BlockPool) removeDeletedImage(ctx context.Context, volume string) error {
+	p.Client.CallTimeout = 0
 	images, err := p.images(ctx, volume)
 	if err != nil || slices.ContainsFunc(images, func(image string) bool { return image != deletedImage }) {
 		return err

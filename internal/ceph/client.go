@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
@@ -39,6 +40,8 @@ type Client struct {
 	Monitors []netip.AddrPort // with the ports of protocol version 2, usually 3300
 	User     string           // without the prefix "client."
 	Key      Key
+	// CallTimeout limits each run of a program if it is set. It does not apply to removing an image, which can take hours.
+	CallTimeout time.Duration
 }
 
 // Options returns the command-line options with which one of Ceph's programs connects as this user. The program ignores
@@ -58,6 +61,11 @@ func (c Client) Options() []string {
 func FindPrograms() error { return hosttool.Tool{Name: "ceph", Package: "ceph-common"}.Find() }
 
 func (c Client) run(ctx context.Context, program string, args ...string) (string, error) {
+	if c.CallTimeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.CallTimeout)
+		defer cancel()
+	}
 	start := commandLine(program)
 	out, err := hosttool.Tool{Name: start[0], Package: "ceph-common", Input: string(c.Key)}.Run(ctx, slices.Concat(start[1:], c.Options(), args)...)
 	if err != nil && ctx.Err() != nil {

@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore/secretstoretest"
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -33,6 +34,15 @@ func fakeCephProgram(t *testing.T, branches string) (calls func() string) {
 		data, _ := os.ReadFile(path + ".calls") // It is missing before the first call.
 		return string(data)
 	}
+}
+
+func newConnectedManager(t *testing.T, c connection) *Manager {
+	m := New(&feature.Peer{Log: slog.New(slog.DiscardHandler)}, secretstoretest.New(t))
+	c.version.Key = connectionKey
+	if err := m.save(t.Context(), &c); err != nil {
+		t.Fatal(err)
+	}
+	return m
 }
 
 func TestRevokeOrphans_NeedsTwoRefreshesAndTheOwnership(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
@@ -38,11 +39,12 @@ type connection struct {
 	// Disconnected replaces all other fields. A restore keeps the current record, but would bring back a deleted one.
 	Disconnected bool `json:"disconnected,omitempty"`
 
-	version records.Version
+	version     records.Version
+	callTimeout time.Duration
 }
 
 func (c connection) client() ceph.Client {
-	return ceph.Client{Monitors: slices.SortedFunc(maps.Values(c.Monitors), netip.AddrPort.Compare), User: c.User, Key: ceph.Key(c.Key)}
+	return ceph.Client{Monitors: slices.SortedFunc(maps.Values(c.Monitors), netip.AddrPort.Compare), User: c.User, Key: ceph.Key(c.Key), CallTimeout: c.callTimeout}
 }
 
 func (c connection) fileSystem() ceph.FileSystem {

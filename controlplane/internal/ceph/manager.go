@@ -35,7 +35,7 @@ type Manager struct {
 // New returns a Manager. It starts nothing.
 func New(local *feature.Peer, secrets *secretstore.Store) *Manager {
 	m := &Manager{Peer: local, secrets: secrets}
-	m.Provisioner = &Provisioner{manager: m, changes: map[string]*change{}}
+	m.Provisioner = &Provisioner{manager: m, deleteCallTimeout: changeWait, changes: map[string]*change{}}
 	return m
 }
 

@@ -29,6 +29,10 @@ const (
 // Provisioner answers the CSI calls of the provisioner. Its errors are gRPC statuses, as those of a node's driver are.
 type Provisioner struct {
 	manager *Manager
+	// deleteCallTimeout limits each wait of a deletion for Ceph. The provisioner checks the PV before it tries again, so an
+	// operator can still rescue a volume while Ceph is unavailable.
+	deleteCallTimeout time.Duration
+
 	mu      sync.Mutex
 	changes map[string]*change // by the name of the volume or snapshot
 }
@@ -84,6 +88,7 @@ func (p *Provisioner) Call(ctx context.Context, method string, request, response
 			return c.expandVolume(ctx, pool, name, r.GetCapacityRange().GetRequiredBytes())
 		})
 	case *csi.DeleteVolumeRequest:
+		c.callTimeout = p.deleteCallTimeout
 		in(r.GetVolumeId(), func(ctx context.Context, pool, name string) (proto.Message, error) {
 			return &csi.DeleteVolumeResponse{}, c.deleteVolume(ctx, pool, name, method == disks.DeleteUntouched)
 		})
