@@ -65,6 +65,8 @@ type State struct {
 	VerifyScheduleFrom time.Time `json:"verifyScheduleFrom,omitzero"`
 	// BackupRetry is when a partial scheduled backup is repeated. The start of any backup clears it.
 	BackupRetry time.Time `json:"backupRetry,omitzero"`
+	// BackupInterruptions counts the consecutive backups that a leader change has ended. Above 0, the backup is repeated.
+	BackupInterruptions int `json:"backupInterruptions,omitempty"`
 	// RecoveryKeyOutdated is set if restic alone cannot open the destination with the current recovery key.
 	RecoveryKeyOutdated bool `json:"recoveryKeyOutdated,omitempty"`
 	// Owner is the ID of the cluster that could write to the destination when a leader last read its marker.

@@ -92,7 +92,9 @@ func TestBackup_StoppedRunLeavesNoSet(t *testing.T) {
 			wantText(t, f.delete(t.Context(), sitebackup.SetRequest{Set: "x"}), "a backup is under way")
 			must(t, stop(f))
 			// A late progress report must not revive the run.
-			wantText(t, f.await(run, f.runs.save(t.Context(), operation.Backup, run)).Backup, want)
+			s := f.await(run, f.runs.save(t.Context(), operation.Backup, run))
+			wantText(t, s.Backup, want)
+			wantEqual(t, "repeated", schedule{}.backupDue(s.State, time.Now().Add(minRetryDelay)), want == "interrupted")
 			f.wantContents("site-1:0")
 			_, err = os.Stat(stagingDir(f.config.StateDir))
 			wantEqual(t, "the staged files are removed", errors.Is(err, fs.ErrNotExist), true)
@@ -126,6 +128,29 @@ func TestRuns_RestoredClusterHasNoRunningBackup(t *testing.T) {
 		must(t, err)
 		wantEqual(t, "operations", len(got), want)
 	}
+}
+
+func TestRuns_InterruptedBackupIsRepeatedWithBackoff(t *testing.T) {
+	runs, ctx := newFixture(t).runs, t.Context()
+	dueAfter := func(runs Runs, delay time.Duration) bool {
+		s, _, err := runs.state()
+		must(t, err)
+		return schedule{}.backupDue(s, s.Backup.Finished.Add(delay))
+	}
+	// The first run is the repetition of a partial set.
+	must(t, runs.update(ctx, func(s *sitebackup.State) { s.BackupRetry = time.Now() }))
+	for i := range 70 {
+		_, err := runs.Begin(ctx, operation.Backup, fmt.Sprint(i), true)
+		must(t, errors.Join(err, runs.failUnfinished(ctx)))
+		delay := min(minRetryDelay<<min(i, 7), maxRetryDelay)
+		wantEqual(t, fmt.Sprint("due just before and after ", delay), [2]bool{dueAfter(runs, delay-time.Second), dueAfter(runs, delay)}, [2]bool{false, true})
+	}
+	restored := runs
+	restored.ClusterID = func() uint64 { return 2 }
+	wantEqual(t, "due in a restored cluster", dueAfter(restored, maxRetryDelay), false)
+	run, err := runs.Begin(ctx, operation.Backup, "last", false)
+	must(t, errors.Join(err, runs.save(ctx, operation.Backup, finished(run, nil, nil))))
+	wantEqual(t, "due after a finished backup", dueAfter(runs, maxRetryDelay), false)
 }
 
 func TestDelete_KeepsDataThatMayBeNeeded(t *testing.T) {

@@ -23,7 +23,10 @@ type Runs struct {
 
 var runKinds = []operation.Kind{operation.Backup, operation.BackupVerify}
 
-var errInterrupted = errors.New("the run was interrupted by a change or restart of the leader: start it again")
+var (
+	errInterrupted       = errors.New("the run was interrupted by a change or restart of the leader: start it again")
+	errBackupInterrupted = errors.New("the run was interrupted by a change or restart of the leader: wait for the leader to repeat it, or run `controld backup create`")
+)
 
 func runOf(s *sitebackup.State, kind operation.Kind) **sitebackup.Run {
 	if kind == operation.Backup {
@@ -43,6 +46,9 @@ func (r Runs) state() (s sitebackup.State, version records.Version, err error) {
 		if run := runOf(&s, kind); isRunning(*run) && (*run).Cluster != r.cluster() {
 			*run = nil
 		}
+	}
+	if s.Backup == nil || s.Backup.Cluster != r.cluster() {
+		s.BackupInterruptions = 0
 	}
 	return s, version, err
 }
@@ -83,6 +89,9 @@ func (r Runs) save(ctx context.Context, kind operation.Kind, run sitebackup.Run)
 		if stored := runOf(s, kind); isRunning(*stored) && (*stored).ID == run.ID {
 			*stored = &run
 			advanceSchedule(s, kind, run)
+			if kind == operation.Backup && !isRunning(&run) {
+				s.BackupInterruptions = 0
+			}
 		}
 	})
 }
@@ -90,11 +99,12 @@ func (r Runs) save(ctx context.Context, kind operation.Kind, run sitebackup.Run)
 // failUnfinished ends the stored runs. The leader calls it while it has no task.
 func (r Runs) failUnfinished(ctx context.Context) error {
 	return r.update(ctx, func(s *sitebackup.State) {
-		for _, kind := range runKinds {
-			if stored := runOf(s, kind); isRunning(*stored) {
-				run := finished(**stored, nil, errInterrupted)
-				*stored = &run
-			}
+		if isRunning(s.Backup) {
+			s.Backup = new(finished(*s.Backup, nil, errBackupInterrupted))
+			s.BackupInterruptions++
+		}
+		if isRunning(s.Verify) {
+			s.Verify = new(finished(*s.Verify, nil, errInterrupted))
 		}
 	})
 }

@@ -61,6 +61,9 @@ func (c schedule) slot(t time.Time) (int64, time.Duration) {
 }
 
 func (c schedule) backupDue(s sitebackup.State, now time.Time) bool {
+	if repetitionDue(s, now) {
+		return true
+	}
 	if c.backupInterval == 0 || s.BackupScheduleFrom.IsZero() {
 		return false
 	}
@@ -70,6 +73,17 @@ func (c schedule) backupDue(s sitebackup.State, now time.Time) bool {
 	done, _ := c.slot(s.BackupScheduleFrom)
 	current, elapsed := c.slot(now)
 	return current > done && mayRetry(s.Backup, now.Add(-elapsed), now)
+}
+
+// repetitionDue reports whether an interrupted backup is repeated now, which needs no schedule. The delay doubles each
+// time, because the backup may be what overloads the leader.
+func repetitionDue(s sitebackup.State, now time.Time) bool {
+	if s.BackupInterruptions == 0 {
+		return false
+	}
+	const maxDoublings = 10
+	waited := now.Sub(s.Backup.Finished)
+	return waited < 0 || waited >= min(minRetryDelay<<min(s.BackupInterruptions-1, maxDoublings), maxRetryDelay)
 }
 
 func (c schedule) verifyDue(s sitebackup.State, now time.Time) bool {
