@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -44,6 +45,9 @@ type Process struct {
 func Start(ctx context.Context, dir string, roots []*blockdev.Root, scope bool, log *slog.Logger) (*Process, error) {
 	// This path leads to the running version even after a package upgrade.
 	command := []string{fmt.Sprintf("/proc/%d/exe", os.Getpid()), processArgument}
+	for _, r := range roots {
+		command = append(command, strconv.FormatUint(r.Device, 10))
+	}
 	if scope {
 		p, err := start(ctx, dir, roots, append([]string{"systemd-run", "--scope", "--quiet", "--collect", "--description=Tripod volume freeze"}, command...))
 		if err == nil || ctx.Err() != nil {

@@ -164,6 +164,17 @@ func TestDuring_LeavesHookFreezeUntilTimeout(t *testing.T) {
 	waitUntilWritable(t, root)
 }
 
+func TestProcess_ThawsHookFreezeIfTheParentEndsBeforeTheCapture(t *testing.T) {
+	root := scratchRoot(t, "ext4")
+	p := startProcess(t, root)
+	check(t, root.Freeze())
+	check(t, p.stdin.Close()) // This is all that the process sees of its parent's death.
+	<-p.exited
+	if frozen, err := root.Thaw(); frozen || err != nil {
+		t.Errorf("got frozen=%v, %v, want a thawed file system", frozen, err)
+	}
+}
+
 func TestDuring_RefusesAnotherFileSystem(t *testing.T) {
 	for _, fsType := range []string{"ext4", "btrfs"} {
 		volume, other := scratchRoot(t, fsType), scratchRoot(t, fsType)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -14,8 +15,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/disks/blockdev"
 )
 
-// processArgument selects the freeze process. It replies on stdout when it is ready, when it has frozen what the first
-// request on stdin names, and when it has thawed. A second request, the end of stdin or the timeout makes it thaw.
+// processArgument selects the freeze process. The following arguments are the numbers of the devices whose root directories
+// are the descriptors from 3 on. It replies on stdout when it is ready, when it has frozen them and the cgroups of the first
+// request on stdin, and when it has thawed. A second request, the end of stdin or the timeout makes it thaw.
 const processArgument = "internal-freeze-volumes"
 
 const recordFormat = 1
@@ -23,7 +25,7 @@ const recordFormat = 1
 // request is also stored as the record from which Recover thaws.
 type request struct {
 	Format  int           `json:"format"`
-	Devices []uint64      `json:"devices"` // Their root directories are the descriptors from 3 on.
+	Devices []uint64      `json:"devices"`
 	Cgroups []cgroup      `json:"cgroups"`
 	Timeout time.Duration `json:"timeout"`
 }
@@ -35,11 +37,16 @@ type reply struct {
 
 // RunIfRequested runs the freeze process and exits if Start has started this program. Otherwise it returns.
 func RunIfRequested() {
-	if len(os.Args) != 2 || os.Args[1] != processArgument {
+	if len(os.Args) < 2 || os.Args[1] != processArgument {
 		return
 	}
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGHUP)
-	serve()
+	var roots []blockdev.Root
+	for i, argument := range os.Args[2:] {
+		device, _ := strconv.ParseUint(argument, 10, 64) // Verify rejects a wrong number.
+		roots = append(roots, blockdev.Root{File: os.NewFile(uintptr(3+i), "the volume's file system"), Device: device})
+	}
+	serve(roots)
 	os.Exit(0)
 }
 
@@ -51,11 +58,14 @@ func sendReply(ctx context.Context, err error) {
 	_ = json.NewEncoder(os.Stdout).Encode(r) // If the parent has died, stdin ends too.
 }
 
-func serve() {
+func serve(roots []blockdev.Root) {
 	sendReply(context.Background(), nil)
 	in := json.NewDecoder(os.Stdin)
 	var req request
 	if in.Decode(&req) != nil {
+		for _, root := range roots {
+			undoHookFreeze(root)
+		}
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
@@ -72,7 +82,7 @@ func serve() {
 	}()
 
 	// Each target has a goroutine that sends one result on each channel, so a hung disk keeps nothing else frozen.
-	targets := len(req.Cgroups) + len(req.Devices)
+	targets := len(req.Cgroups) + len(roots)
 	frozen, thawed := make(chan error, targets), make(chan error, targets)
 	var wg sync.WaitGroup
 	for _, c := range req.Cgroups {
@@ -83,8 +93,7 @@ func serve() {
 		})
 	}
 	waitUntilStopped(hold, req.Cgroups)
-	for i, device := range req.Devices {
-		root := blockdev.Root{File: os.NewFile(uintptr(3+i), "the volume's file system"), Device: device}
+	for _, root := range roots {
 		wg.Go(func() { holdFileSystem(ctx, hold, root, frozen, thawed) })
 	}
 	for _, results := range []chan error{frozen, thawed} {
@@ -115,9 +124,7 @@ func holdFileSystem(ctx, hold context.Context, root blockdev.Root, frozen, thawe
 	if frozenByHook && errors.Is(root.Freeze(), syscall.EBUSY) {
 		thawed <- nil
 		<-ctx.Done()
-		if _, err := root.Thaw(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-		}
+		undoHookFreeze(root)
 		return
 	}
 	wasFrozen, err := root.Thaw()
@@ -125,4 +132,15 @@ func holdFileSystem(ctx, hold context.Context, root blockdev.Root, frozen, thawe
 		err = errThawedEarly
 	}
 	thawed <- err
+}
+
+// undoHookFreeze thaws a file system that a pre hook may have frozen.
+func undoHookFreeze(root blockdev.Root) {
+	err := root.Verify()
+	if err == nil {
+		_, err = root.Thaw()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	}
 }
