@@ -91,5 +91,20 @@ func (c Client) MayStop(ctx context.Context, host string) error {
 	if len(daemons.MDS[host]) > 0 && len(daemons.MDS) == 1 {
 		return errors.New("without " + host + ", Ceph would have no metadata server")
 	}
-	return ask("osd", daemons.osdsOn(host), "Ceph would have too few current copies of some data")
+	ids := daemons.osdsOn(host)
+	if len(ids) == 0 {
+		return nil
+	}
+	// ok-to-stop uses statistics that still count the copies of an OSD for some seconds after it is down, so the question
+	// includes those OSDs. One whose data has been recovered elsewhere does not change the answer.
+	osdMap, err := query[struct{ OSDs []struct{ OSD, Up int } }](ctx, c, "ceph", "osd", "dump")
+	if err != nil {
+		return fmt.Errorf("list Ceph's disks: %w", err)
+	}
+	for _, osd := range osdMap.OSDs {
+		if osd.Up == 0 && !slices.Contains(daemons.OSD[host], osd.OSD) {
+			ids = append(ids, strconv.Itoa(osd.OSD))
+		}
+	}
+	return ask("osd", ids, "Ceph would have too few current copies of some data")
 }

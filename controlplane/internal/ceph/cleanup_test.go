@@ -82,6 +82,17 @@ func TestMayStop_DistinguishesAFailureFromARefusal(t *testing.T) {
 	}
 }
 
+func TestMayStop_CountsAStoppedOSDBeforeCephsStatisticsDo(t *testing.T) {
+	// OSD 3 has no data anymore. The statistics place all data on the others, of which one may stop.
+	for up, want := range map[string]string{"1": "", "0": "too few current copies"} {
+		fakeCephProgram(t, `
+*"node ls"*) echo '{"osd": {"a": [0], "b": [1], "c": [2], "d": [3]}}';;
+*"osd dump"*) echo '{"osds": [{"osd": 0, "up": 1}, {"osd": 1, "up": `+up+`}, {"osd": 2, "up": 1}, {"osd": 3, "up": 0}]}';;
+*ok-to-stop*[012]*[012]*) exit 16;;`)
+		wantText(t, "OSD 1 has up="+up, errorText((connection{}).mayStop(t.Context(), "a")), want)
+	}
+}
+
 type failingSnapshots struct{ ceph.Volumes }
 
 func (failingSnapshots) CreateSnapshot(context.Context, ceph.Snapshot) error { return context.Canceled }

@@ -73,7 +73,6 @@ func testReplaceDisk(t *testing.T) {
 	operator.ExpectFailure(t, "controld storage disk remove "+failed, "add the new disk first")
 	h.Run(t, "systemctl stop ceph-osd@"+failed+"; : >"+cephsite.DiskDir+"/first")
 	operator.Await(t, "! controld status", "OSD_DOWN")
-	operator.Await(t, "ceph health detail", "PG_DEGRADED") // Ceph's ok-to-stop rests on statistics that lag by seconds.
 	operator.ExpectFailure(t, "controld upgrade --system --check", "too few current copies")
 	testbed.Must(t, cephsite.AddDisk(h, "second"))
 	t.Log(operator.Run(t, "controld storage disk remove "+failed))
