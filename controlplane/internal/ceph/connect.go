@@ -142,7 +142,8 @@ func (m *Manager) probe(ctx context.Context, request cephapi.ConnectRequest) (c 
 // disconnect deletes the classes between two checks, so that no volume is provisioned after the second.
 func (m *Manager) disconnect(ctx context.Context, _ hostapi.None, report progress) error {
 	c, err := m.connection()
-	if err == nil {
+	unreadable := errors.Is(err, errUnreadable)
+	if err == nil || unreadable {
 		err = m.checkNoVolumes(ctx, cephapi.Replicated, cephapi.Shared)
 	}
 	if err != nil || hostapi.IsDryRun(ctx) {
@@ -160,7 +161,7 @@ func (m *Manager) disconnect(ctx context.Context, _ hostapi.None, report progres
 	}
 	attempt, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	if c.client().SetOwner(attempt, ceph.OwnerRecord{SetUpByTripod: c.SetUpByTripod}) != nil {
+	if !unreadable && c.client().SetOwner(attempt, ceph.OwnerRecord{SetUpByTripod: c.SetUpByTripod}) != nil {
 		report("Ceph does not answer, so another cluster will need --take-over to connect to it.")
 	}
 	return m.save(ctx, &connection{Disconnected: true, version: c.version})

@@ -20,7 +20,11 @@ const (
 	connectionFormat = 1
 )
 
-var errNotConnected = errors.New("the cluster has no Ceph: run `controld storage enable` or `controld storage connect`")
+var (
+	errNotConnected = errors.New("the cluster has no Ceph: run `controld storage enable` or `controld storage connect`")
+	// errUnreadable occurs if a release without Ceph has rotated the encryption key, which skips the record of a disconnect.
+	errUnreadable = errors.New("if no PV is on Ceph, run `controld storage disconnect` to replace the record")
+)
 
 // connection is the stored way to reach Ceph.
 type connection struct {
@@ -62,13 +66,16 @@ func (c connection) pool(name string) (ceph.Volumes, error) {
 	return nil, fmt.Errorf("the connection to Ceph has no pool %q: see `controld storage`, and the parameter pool of the StorageClass", name)
 }
 
-// connection reads the local replica. With errNotConnected, the result can still be passed to save.
+// connection reads the local replica. With errNotConnected or errUnreadable, the result can still be passed to save.
 func (m *Manager) connection() (c connection, err error) {
 	if m.Identity.Alone { // The Ceph cluster of a test restore belongs to the production cluster.
 		return c, errNotConnected
 	}
 	if c.version, err = m.secrets.Get(connectionKey, &c); err != nil {
-		return c, err
+		if c.version.Revision != 0 {
+			err = fmt.Errorf("%w: %w", err, errUnreadable)
+		}
+		return connection{version: c.version}, err
 	}
 	if c.Format > connectionFormat {
 		return c, errors.New("a later release has stored the connection to Ceph: upgrade this peer")
