@@ -84,8 +84,12 @@ func testOneWriter(t *testing.T, c *cephtest.Cluster) {
 	wantShutOut(t, old, attach(t, pool, second))
 	wantLastingBlocks(t, c, blocks+1)
 	c.Run(t, "ceph", "osd", "blocklist", "clear") // This stands for the end of an entry that Ceph has added first.
-	must(t, c.Admin.RenewBlocks(ctx))
+	_, err := c.Admin.RenewBlocks(ctx)
+	must(t, err)
 	wantLastingBlocks(t, c, blocks+1)
+	if next, err := c.Admin.RenewBlocks(ctx); err != nil || !next.After(time.Now()) {
+		t.Errorf("got the next renewal at %v and error %v, want the end of the new entry", next, err)
+	}
 	got, err := c.Admin.Attachments(ctx)
 	maps.DeleteFunc(got, func(a ceph.Attachment, _ bool) bool { return a.Volume != first.Volume })
 	if err != nil || !maps.Equal(got, map[ceph.Attachment]bool{first: true, second: false}) {

@@ -16,6 +16,8 @@ const recordPrefix = "tripod/clients/"
 // blocklistDuration replaces Ceph's default of an hour, because a host can stay frozen for any length of time.
 const blocklistDuration = 10 * 365 * 24 * time.Hour
 
+const blocklistTimeLayout = "2006-01-02T15:04:05.999999-0700"
+
 // sessionExpiry is longer than a metadata server keeps the session of a silent client.
 const sessionExpiry = 10 * time.Minute
 
@@ -72,19 +74,31 @@ func (c Client) block(ctx context.Context, volume string, attachments []Attachme
 
 // RenewBlocks puts the clients of revoked attachments on the blocklist again if they are missing from it. Ceph never changes
 // the end of an entry, so one that Ceph added before the revocation, when it evicted the client, ends after an hour.
-func (c Client) RenewBlocks(ctx context.Context) error {
-	all, err := c.Attachments(ctx)
-	if maps.DeleteFunc(all, func(_ Attachment, revoked bool) bool { return !revoked }); len(all) == 0 {
-		return err
+//
+// It returns the earliest end of a recorded client's entry, or the zero time. The caller must call it again then.
+func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {
+	records, err := c.records(ctx, "")
+	if len(records) == 0 {
+		return next, err
 	}
 	ends, err := c.blocklist(ctx)
+	if err != nil {
+		return next, err
+	}
+	for _, r := range records {
+		if end, err := time.Parse(blocklistTimeLayout, ends[r.address]); err == nil && (next.IsZero() || end.Before(next)) {
+			next = end
+		}
+	}
+	all, err := c.Attachments(ctx)
 	if err == nil {
+		maps.DeleteFunc(all, func(_ Attachment, revoked bool) bool { return !revoked })
 		_, err = c.blockExcept(ctx, "", slices.Collect(maps.Keys(all)), slices.Collect(maps.Keys(ends)))
 	}
-	return err
+	return next, err
 }
 
-// blocklist returns the end of each address's entry, as a text that begins with the date in ISO format.
+// blocklist returns the end of each address's entry, in blocklistTimeLayout.
 func (c Client) blocklist(ctx context.Context) (map[string]string, error) {
 	osdMap, err := query[struct{ Blocklist map[string]string }](ctx, c, "ceph", "osd", "dump")
 	if err != nil {

@@ -32,8 +32,11 @@ const (
 	refreshInterval     = 5 * time.Minute
 )
 
-// attacherTask has the name of a VolumeAttachment or a Node. The zero value refreshes the connection.
-type attacherTask struct{ attachment, node string }
+// attacherTask has the name of a VolumeAttachment or a Node, or renews the blocklist. The zero value refreshes the connection.
+type attacherTask struct {
+	attachment, node string
+	blocklist        bool
+}
 
 // attacher completes the driver's VolumeAttachments, and tells Ceph about the nodes that are out of service.
 type attacher struct {
@@ -117,16 +120,18 @@ func (a attacher) runNext(term context.Context) bool {
 	case task == attacherTask{}:
 		a.queue.AddAfter(task, refreshInterval)
 		if err == nil && c.MonitorKey == "" {
+			a.queue.Add(attacherTask{blocklist: true})
 			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx)) // The status reports a Ceph cluster that does not answer.
 			a.cleanUp(term, c, "cannot revoke the Ceph attachments of deleted nodes", a.revokeOrphans)
-			a.cleanUp(term, c, "cannot renew the entries on Ceph's blocklist", func(ctx context.Context, c connection) error { return c.client().RenewBlocks(ctx) })
 			a.cleanUp(term, c, "cannot take released clients off Ceph's blocklist", func(ctx context.Context, c connection) error { return c.client().FinishReleases(ctx, time.Now()) })
 			a.cleanUp(term, c, "cannot remove the Ceph snapshots of earlier backups", a.removeOldCaptures)
 		}
 		return true
-	case errors.Is(err, errNotConnected) && task.node != "":
+	case errors.Is(err, errNotConnected) && task.attachment == "":
 		err = nil
 	case err != nil:
+	case task.blocklist:
+		err = a.renewBlocks(ctx, c)
 	case task.node != "":
 		err = a.reportDead(ctx, c, task.node)
 	default:
@@ -150,6 +155,15 @@ func (a attacher) cleanUp(term context.Context, c connection, failure string, st
 	if err := step(ctx, c); err != nil && term.Err() == nil {
 		a.Log.Warn(failure, "err", err)
 	}
+}
+
+// renewBlocks runs again when an entry ends. Ceph removes the entry a few seconds later, and only then accepts a new one.
+func (a attacher) renewBlocks(ctx context.Context, c connection) error {
+	next, err := c.client().RenewBlocks(ctx)
+	if !next.IsZero() {
+		a.queue.AddAfter(attacherTask{blocklist: true}, max(time.Until(next), time.Second))
+	}
+	return err
 }
 
 // revokeOrphans revokes the attachments whose Node is missing in two consecutive refreshes. A site restore leaves such

@@ -7,12 +7,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/util/workqueue"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore/secretstoretest"
@@ -20,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // fakeCephProgram replaces the program ceph with the branches of a shell case statement. The result returns all calls.
@@ -63,6 +67,26 @@ func TestRevokeOrphans_NeedsTwoRefreshesAndTheOwnership(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRenewBlocks_ReplacesCephsEntryWhenItEnds(t *testing.T) {
+	// The entry has ended, and Ceph removes it after it has been listed twice.
+	calls := fakeCephProgram(t, `
+*"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod.v.one.a", "caps": {"mon": "allow r"}}]}';;
+*"dump tripod/clients/"*) echo '{"tripod/clients/v.one.a/192.0.2.1:0/1": ""}';;
+*"osd dump"*) [ -e "$0.twice" ] && echo '{}' && exit
+  [ -e "$0.once" ] && : >"$0.twice"; : >"$0.once"
+  echo '{"blocklist": {"192.0.2.1:0/1": "2020-01-02T03:04:05.678901+0100"}}';;`)
+	a := attacher{Manager: newConnectedManager(t, connection{}), queue: workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[attacherTask]())}
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	defer a.queue.ShutDown()
+	a.queue.Add(attacherTask{blocklist: true})
+	worker.Go(func() {
+		for a.runNext(t.Context()) {
+		}
+	})
+	poll.Until(t, 30*time.Second, "a lasting entry", func() bool { return strings.Contains(calls(), "blocklist add 192.0.2.1:0/1 315360000") })
 }
 
 func TestCleanUp_LogsAFailure(t *testing.T) {
