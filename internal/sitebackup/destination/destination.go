@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"sync/atomic"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -36,7 +37,7 @@ func Open(c peer.Config) (sitebackup.ObjectStore, error) {
 // Directory returns the destination in a local directory. It never creates dir, and creates sitebackup.RootDir only to
 // store the marker.
 func Directory(dir string) sitebackup.ObjectStore {
-	return newStore(dir, &fileBackend{root: path.Join(dir, sitebackup.RootDir), connector: localFS{}})
+	return newStore(dir, &fileBackend{root: path.Join(dir, sitebackup.RootDir), connector: localFS{calls: new(atomic.Int32)}})
 }
 
 // Remote returns the directory that another peer serves with Routes. It calls peer for each request.

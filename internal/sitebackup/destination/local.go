@@ -7,56 +7,131 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/pacedwriter"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
-// localFS is the host's file system.
-type localFS struct{}
+const (
+	// maxLocalCalls limits the threads that a hung mount can occupy.
+	maxLocalCalls = 256
+	// abandonDelay lets a working disk finish a cancelled operation, and remove its partial upload.
+	abandonDelay = time.Second
+)
 
-func (l localFS) connect(context.Context) (fileSystem, func(), error) { return l, func() {}, nil }
-
-func (localFS) Close() error                          { return nil }
-func (localFS) open(name string) (file, error)        { return os.Open(name) }
-func (localFS) stat(name string) (fs.FileInfo, error) { return os.Stat(name) }
-func (localFS) mkdir(name string) error               { return os.Mkdir(name, 0o700) }
-func (localFS) rename(from, to string) error          { return os.Rename(from, to) }
-func (localFS) remove(name string) error              { return os.Remove(name) }
-func (localFS) removeEmptyDir(name string) error      { return syscall.Rmdir(name) }
-
-func (localFS) readDir(name string) ([]fs.FileInfo, error) {
-	dir, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	return dir.Readdir(0)
+// localFS is the host's file system, for one operation.
+type localFS struct {
+	ctx context.Context
+	// calls counts the directory's calls that have not returned, including the abandoned ones.
+	calls *atomic.Int32
 }
 
-func (localFS) create(name string, r io.Reader) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	if _, err = io.Copy(pacedwriter.Writer(f, f.Sync), r); err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
+func (l localFS) connect(ctx context.Context) (fileSystem, func(), error) {
+	return localFS{ctx, l.calls}, func() {}, nil
 }
 
-func (localFS) syncDir(name string) error {
-	dir, err := os.Open(name)
-	if err != nil {
-		return err
+// interruptible stops waiting for f soon after the operation is cancelled, because nothing interrupts a system call on a
+// hung mount. f may therefore outlast the call, and must share no memory with the caller.
+func interruptible[T any](l localFS, f func() (T, error)) (none T, _ error) {
+	if l.calls.Add(1) > maxLocalCalls {
+		l.calls.Add(-1)
+		return none, errors.New("too many calls are waiting for the directory: check its disk or file server")
 	}
-	defer dir.Close()
-	// Some network and FUSE file systems cannot sync a directory.
-	if err := dir.Sync(); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
-		return err
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = f()
+		l.calls.Add(-1)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-l.ctx.Done():
 	}
-	return nil
+	select {
+	case err := <-done:
+		return result, err
+	case <-time.After(abandonDelay):
+		return none, l.ctx.Err()
+	}
+}
+
+// run is interruptible for a function without a result.
+func (l localFS) run(f func() error) error {
+	_, err := interruptible(l, func() (struct{}, error) { return struct{}{}, f() })
+	return err
+}
+
+func (localFS) Close() error { return nil }
+
+func (l localFS) open(name string) (file, error) {
+	f, err := interruptible(l, func() (*os.File, error) { return os.Open(name) })
+	return localFile{l, f}, err
+}
+
+func (l localFS) stat(name string) (fs.FileInfo, error) {
+	return interruptible(l, func() (fs.FileInfo, error) { return os.Stat(name) })
+}
+
+func (l localFS) mkdir(name string) error {
+	return l.run(func() error { return os.Mkdir(name, 0o700) })
+}
+
+func (l localFS) rename(from, to string) error {
+	return l.run(func() error { return os.Rename(from, to) })
+}
+
+func (l localFS) remove(name string) error {
+	return l.run(func() error { return os.Remove(name) })
+}
+
+func (l localFS) removeEmptyDir(name string) error {
+	return l.run(func() error { return syscall.Rmdir(name) })
+}
+
+func (l localFS) readDir(name string) ([]fs.FileInfo, error) {
+	return interruptible(l, func() ([]fs.FileInfo, error) {
+		dir, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer dir.Close()
+		return dir.Readdir(0)
+	})
+}
+
+// create may still read r after it has returned, which upload.detach makes harmless.
+func (l localFS) create(name string, r io.Reader) error {
+	return l.run(func() error {
+		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		if _, err = io.Copy(pacedwriter.Writer(f, f.Sync), r); err == nil {
+			err = f.Sync()
+		}
+		return errors.Join(err, f.Close())
+	})
+}
+
+func (l localFS) syncDir(name string) error {
+	return l.run(func() error {
+		dir, err := os.Open(name)
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		// Some network and FUSE file systems cannot sync a directory.
+		if err := dir.Sync(); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+		return nil
+	})
 }
 
 func (localFS) explain(err error, dir string) error {
@@ -69,4 +144,19 @@ func (localFS) explain(err error, dir string) error {
 		return fmt.Errorf("%w: mount the backup disk if it is not mounted; after that, the user controld must own %s and the backups in it", err, dir)
 	}
 	return err
+}
+
+// localFile is an open file of a localFS.
+type localFile struct {
+	files localFS
+	file  *os.File
+}
+
+func (f localFile) Stat() (fs.FileInfo, error) { return interruptible(f.files, f.file.Stat) }
+func (f localFile) Close() error               { return f.files.run(f.file.Close) }
+
+func (f localFile) ReadAt(p []byte, offset int64) (int, error) {
+	buffer := make([]byte, len(p))
+	n, err := interruptible(f.files, func() (int, error) { return f.file.ReadAt(buffer, offset) })
+	return copy(p, buffer[:n]), err
 }
