@@ -193,16 +193,9 @@ func (d backupDriver) Fill(ctx context.Context, handle string, write func(siteba
 	return d.check(ctx, v.attachment)
 }
 
-// syncFiles flushes each file and directory, because the kernel does not pass syncfs on to ceph-fuse.
+// syncFiles flushes each file and directory, because the kernel does not pass syncfs on to ceph-fuse. Like
+// syncTool, it uses a child process.
 func syncFiles(ctx context.Context, dir string) error {
-	return filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
-		if err := errors.Join(err, ctx.Err()); err != nil || !entry.IsDir() && !entry.Type().IsRegular() {
-			return err
-		}
-		file, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		return errors.Join(file.Sync(), file.Close())
-	})
+	_, err := hosttool.Tool{Name: "find", Package: "findutils"}.Run(ctx, dir, "-type", "f,d", "-exec", syncTool.Name, "--", "{}", "+")
+	return err
 }
