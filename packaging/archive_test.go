@@ -146,6 +146,20 @@ func TestFetchDebs_UbuntuArchive(t *testing.T) {
 	}
 }
 
+func TestFetchDebs_OnePackageOfEachSource(t *testing.T) {
+	env := append(ubuntuArchive(t, runtime.GOARCH, "noble"), "FETCH_RELEASE=noble")
+	for _, sources := range []string{"glibc", "glibc iptables"} { // The second call finds a part in the cache.
+		dir := t.TempDir()
+		out, err := runScript(env, "./fetch-debs", append([]string{"source", dir}, strings.Fields(sources)...)...)
+		if got := filesIn(t, os.DirFS(dir), "."); err != nil || len(got) != len(strings.Fields(sources)) {
+			t.Errorf("%s: got %v and error %v, want one package of each source and no dependency\n%s", sources, got, err, out)
+		}
+	}
+	if out, err := runScript(env, "./fetch-debs", "source", t.TempDir(), "dbus", "missing"); err == nil {
+		t.Errorf("got success for a missing source, want a failure\n%s", out)
+	}
+}
+
 func TestFetchDebs_RejectsAnotherKeyDespiteTheCache(t *testing.T) {
 	env := append(ubuntuArchive(t, runtime.GOARCH, "jammy"), "FETCH_RELEASE=jammy")
 	if out, err := runScript(env, "./fetch-debs", "none", t.TempDir(), "dbus"); err != nil {
