@@ -15,6 +15,9 @@ import (
 // ErrNoBMC means that a node has no Machine with Redfish or IPMI, so its power state cannot be proven.
 var ErrNoBMC = errors.New("the node has no Machine with a BMC")
 
+// ErrNoChassis is returned by Probe together with an Off that is no proof.
+var ErrNoChassis = bmc.ErrNoChassis
+
 // ConfirmOff asks the BMC now. It returns true only if the BMC belongs to the node and reports Off.
 func (h *Hosts) ConfirmOff(ctx context.Context, name string) (bool, error) {
 	m, err := h.Machines.Get(ctx, name)

@@ -73,7 +73,9 @@ func (h *Hosts) Probe(ctx context.Context, m *machine.Machine, node *corev1.Node
 	c := h.connect(ctx, m, node)
 	defer c.close()
 	if c.power == machine.PowerOff && c.problem() == nil {
-		if err := bmc.VerifyOff(ctx, c.session); err != nil {
+		if err := bmc.VerifyOff(ctx, c.session); errors.Is(err, bmc.ErrNoChassis) {
+			return c.power, err
+		} else if err != nil {
 			return machine.PowerUnknown, err
 		}
 	}

@@ -21,6 +21,7 @@ import (
 const (
 	systemsPath    = "/redfish/v1/Systems"
 	systemPath     = systemsPath + "/System.Embedded.1"
+	chassisPath    = "/redfish/v1/Chassis/System.Embedded.1"
 	actionInfoPath = systemPath + "/ResetActionInfo"
 	// resetPath is not the usual path, so a client has to read it from the system.
 	resetPath    = systemPath + "/Actions/Reset"
@@ -135,6 +136,8 @@ func (r *Redfish) respond(request *http.Request) (int, object) {
 		return http.StatusOK, object{"Members": []object{{"@odata.id": systemPath}}}
 	case route == "GET "+systemPath:
 		return http.StatusOK, r.system()
+	case route == "GET "+chassisPath:
+		return http.StatusOK, object{"PowerState": r.chassis.state()}
 	case route == "GET "+actionInfoPath && r.quirks.Unlicensed:
 		return http.StatusForbidden, redfishError("SMC.1.0.OemLicenseNotPassed")
 	case route == "GET "+actionInfoPath:
@@ -154,7 +157,10 @@ func (r *Redfish) system() object {
 	if r.quirks.MalformedTypes {
 		action[typesKey] = strings.Join(resetTypes, ",")
 	}
-	return object{"@odata.id": systemPath, "UUID": strings.ToUpper(r.chassis.UUID), "PowerState": r.chassis.state(), "Actions": object{"#ComputerSystem.Reset": action}}
+	return object{
+		"@odata.id": systemPath, "UUID": strings.ToUpper(r.chassis.UUID), "PowerState": r.chassis.state(),
+		"Links": object{"Chassis": []object{{"@odata.id": chassisPath}}}, "Actions": object{"#ComputerSystem.Reset": action},
+	}
 }
 
 func (r *Redfish) reset(request *http.Request) (int, object) {

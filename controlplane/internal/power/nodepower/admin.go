@@ -2,6 +2,7 @@ package nodepower
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -62,7 +63,8 @@ func (m *Manager) status(ctx context.Context, name string, probe bool) (*peer.Po
 			return nil, err
 		}
 		s.Problem = ""
-		if s.Power, err = hosts.Probe(ctx, found, node); err != nil {
+		// A BMC without a chassis cannot prove that the host is off, but it can switch the host.
+		if s.Power, err = hosts.Probe(ctx, found, node); err != nil && !errors.Is(err, power.ErrNoChassis) {
 			s.Problem = err.Error()
 		}
 	}

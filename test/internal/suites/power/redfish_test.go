@@ -129,22 +129,33 @@ func TestRedfish_BusyBMCGetsThePowerOffAgain(t *testing.T) {
 }
 
 func TestConfirmOff_NeedsTheChassisToAgree(t *testing.T) {
-	for chassis, want := range map[string]bool{
-		`{"PowerState":"Off"}`: true, `{}`: true, `{"PowerState":"On","Links":{"ComputerSystems":[{},{}]}}`: true,
-		`{"PowerState":"On"}`: false, `{"PowerState":"PoweringOff"}`: false, `{"PowerState":null}`: false, `<html>`: false,
+	resources := map[string]string{
+		"/redfish/v1/Systems": `{"Members":[{"@odata.id":"/system"}]}`,
+		"/off":                `{"PowerState":"Off"}`,
+		"/on":                 `{"PowerState":"On"}`,
+		"/changing":           `{"PowerState":"PoweringOff"}`,
+		"/null":               `{"PowerState":null}`,
+		"/stateless":          `{}`,
+		"/shared":             `{"PowerState":"On","Links":{"ComputerSystems":[{},{}]}}`,
+		"/shared-off":         `{"PowerState":"Off","Links":{"ComputerSystems":[{},{}]}}`,
+		"/page":               `<html>`,
+	}
+	linksTo := func(chassis ...string) string {
+		return `{"Chassis":[{"@odata.id":"` + strings.Join(chassis, `"},{"@odata.id":"`) + `"}]}`
+	}
+	for links, want := range map[string]bool{
+		linksTo("/off"): true, linksTo("/shared-off"): true, linksTo("/stateless", "/off", "/shared"): true,
+		linksTo("/on"): false, linksTo("/off", "/on"): false, linksTo("/changing"): false, linksTo("/null"): false, linksTo("/page"): false,
+		`{}`: false, `{"Chassis":[]}`: false, linksTo("/stateless"): false, linksTo("/shared"): false,
 	} {
 		spec := serveRedfish(t, func(w http.ResponseWriter, r *http.Request) {
-			_, _ = io.WriteString(w, map[string]string{
-				"/redfish/v1/Systems": `{"Members":[{"@odata.id":"/system"}]}`,
-				"/system":             `{"UUID":"` + hostUUID + `","PowerState":"Off","Links":{"Chassis":[{"@odata.id":"/chassis"}]}}`,
-				"/chassis":            chassis,
-			}[r.URL.Path])
+			_, _ = io.WriteString(w, cmp.Or(resources[r.URL.Path], `{"UUID":"`+hostUUID+`","PowerState":"Off","Links":`+links+`}`))
 		})
 		for key := range bmcsim.Secret().Data {
 			spec.PasswordKey = key
 		}
 		if got, err := newCluster(t, machine.Spec{Redfish: &spec}).ConfirmOff(t.Context(), nodeName); got != want || (err == nil) != want {
-			t.Errorf("%s: got %t, %v, want %t", chassis, got, err, want)
+			t.Errorf("%s: got %t, %v, want %t", links, got, err, want)
 		}
 	}
 }
