@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // Status is the cluster as one peer sees it.
@@ -43,7 +41,8 @@ type PeerStatus struct {
 	Applied   uint64
 	// Lag is how many entries the peer is behind the commit index of the one who asked.
 	Lag uint64
-	// LastContact is when the leader last heard from the peer; zero on a follower, or never.
+	// LastContact is when the leader last heard from the peer, or when it began to lead, if that is later. It is zero
+	// unless Status.IsLeader is set.
 	LastContact time.Time
 	Version     string
 	DiskFree    int64
@@ -125,14 +124,15 @@ func (n *Node) Status(ctx context.Context) Status {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
-	leads := n.raft.State() == raft.Leader
+	_, led := n.lead.since()
+	leadingSince := time.Now().Add(-led)
 	for i, m := range members {
 		wg.Go(func() {
 			p := PeerStatus{Member: m, Version: m.Version}
 			st, err := self, error(nil)
 			if m.ID != n.env.id {
-				if leads {
-					p.LastContact = n.peers.trans.lastContact(m.ID)
+				if s.IsLeader {
+					p.LastContact = latest(leadingSince, n.peers.trans.lastContact(m.ID))
 				}
 				st, err = n.peers.queryPeerState(ctx, m.ID)
 			}

@@ -42,9 +42,9 @@ func PeerHealth(s raftfsm.PeerStatus) operation.Peer {
 }
 
 // isDown distinguishes a peer that no longer votes from one that was too busy to report its status. Only the leader knows
-// the last contact, and only the leader stops other peers.
+// the last contact, so a follower counts no peer as down.
 func isDown(s raftfsm.PeerStatus) bool {
-	return !s.Reachable && time.Since(s.LastContact) >= silenceUntilDown
+	return !s.Reachable && !s.LastContact.IsZero() && time.Since(s.LastContact) >= silenceUntilDown
 }
 
 // Lock takes the disruption lock, or returns why the peer must not stop now. It does not wait, and may be repeated.

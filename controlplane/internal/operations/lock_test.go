@@ -71,7 +71,8 @@ func TestLock_SecondPeerWaitsWhileTheLockIsValid(t *testing.T) {
 		"an earlier release has moved on":  {func(f *fixture) { f.steps = []string{"later"} }, ""},
 		"the holder was removed":           {func(f *fixture) { f.peers = f.peers[1:] }, ""},
 		"the cluster was restored":         {func(f *fixture) { f.cluster++ }, ""},
-		"the second peer is down already":  {func(f *fixture) { f.peers[1].Reachable = false }, ""},
+		"the second peer is down already":  {func(f *fixture) { f.peers[1].Reachable, f.peers[1].LastContact = false, time.Now().Add(-time.Minute) }, ""},
+		"the last contact is unknown":      {func(f *fixture) { f.peers[1].Reachable = false }, held},
 		"the second peer is only slow":     {func(f *fixture) { f.peers[1].Reachable, f.peers[1].LastContact = false, time.Now() }, held},
 		"the quorum needs the second peer": {func(f *fixture) { f.steps, f.peers[2].DiskFull, f.peers[3].Behind = nil, true, "no log" }, "2 of 5"},
 	} {
