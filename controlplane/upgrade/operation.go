@@ -3,10 +3,12 @@ package upgrade
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/upkeep"
 )
 
 // Unfinished describes the open plan, if there is one.
@@ -25,11 +27,24 @@ func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
 	if p.Runs() {
 		s.State, s.Cancel, s.Steps = operation.Running, "controld upgrade pause; controld upgrade cancel", []string{p.hostStep()}
 	}
+	// A timeout stops the plan, but not apt on the host. By then, the disruption lock has expired.
+	if h, _ := p.Current(); p.mayStopPeerOn(h) && slices.Contains(p.Stopped, noReportMessage(h)) {
+		var r upkeep.Report
+		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.taskID() {
+			s.MayRestart = h.Name
+		}
+	}
 	return []operation.Status{s}, nil
 }
 
 // hostStep identifies the turn of the current host, which lasts until the cluster is healthy again.
 func (p Plan) hostStep() string { return fmt.Sprintf("%s-%d", p.ID, p.At) }
+
+// mayStopPeerOn reports whether the present stage would affect a peer on the current host h.
+func (p Plan) mayStopPeerOn(h Host) bool {
+	restartsOnlyNoded := h.Role == Node && !p.System && !p.Reboot
+	return p.stageIsDisruptive() && !restartsOnlyNoded
+}
 
 // peerOn returns the name of the peer that runs on a host, or "".
 func (s Observation) peerOn(h Host) string {
@@ -42,8 +57,7 @@ func (s Observation) peerOn(h Host) string {
 // prepareLock adds the disruption lock to the write that replaces the stored plan with next, if next may stop a peer.
 func (k *Coordinator) prepareLock(ctx context.Context, stored, next Plan, s Observation, values map[string]any) ([]records.Version, error) {
 	h, _ := next.Current()
-	restartsOnlyNoded := h.Role == Node && !next.System && !next.Reboot
-	if !next.stageIsDisruptive() || restartsOnlyNoded || s.peerOn(h) == "" {
+	if !next.mayStopPeerOn(h) || s.peerOn(h) == "" {
 		return nil, nil
 	}
 	return k.Operations.PrepareLock(ctx, operations.Disruption{

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -90,5 +91,34 @@ func TestResume_IsRefusedDuringAPowerOff(t *testing.T) {
 	powerOff = nil
 	if p, err := k.Command(t.Context(), "resume", nil); err != nil || !p.Runs() {
 		t.Errorf("got %+v and %v after the power-off, want a running upgrade", p, err)
+	}
+}
+
+func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
+	k, a := newFakeClusterWithDatabase(t, Plan{}).coordinator, Host{Role: Peer, Name: "a"}
+	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{operation.Upgrade: k.Unfinished}}
+	installing := Plan{ID: "id", Stage: Install, Hosts: []Host{a}}
+	timedOut, _ := Next(installing, Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Waited: time.Hour})
+	cancelled, err := Command(timedOut, "cancel")
+	must(t, err)
+	paused := installing
+	paused.Stopped = []string{pausedReason}
+	for name, tc := range map[string]struct {
+		plan           Plan
+		reported, peer string
+		wantRefusal    bool
+	}{
+		"the task still runs":      {plan: timedOut, peer: "b", wantRefusal: true},
+		"the same peer stops":      {plan: timedOut, peer: "a"},
+		"the task has ended":       {plan: timedOut, peer: "b", reported: timedOut.taskID()},
+		"the upgrade is cancelled": {plan: cancelled, peer: "b"},
+		"the upgrade is paused":    {plan: paused, peer: "b"},
+	} {
+		must(t, k.Records.Write(t.Context(), map[string]any{planKey: tc.plan.storedPlan()}))
+		must(t, k.StoreReport(t.Context(), a, upkeep.Report{Order: tc.reported}))
+		_, err := k.Operations.PrepareLock(t.Context(), operations.Disruption{Kind: operation.PeerPower, Peer: tc.peer, How: operation.Restart}, map[string]any{})
+		if (err != nil) != tc.wantRefusal || err != nil && !strings.Contains(err.Error(), "may still restart peer a") {
+			t.Errorf("%s: got %v, want a refusal: %t", name, err, tc.wantRefusal)
+		}
 	}
 }

@@ -76,18 +76,25 @@ func (r *Registry) PrepareLock(ctx context.Context, d Disruption, values map[str
 	held := r.holds(ctx, disruptionKey, current)
 	heldByOther := held && current != own && !passedOn
 
+	upgrades, _ := r.List(ctx, operation.Upgrade) // An unreadable plan must not prevent its remedy.
+
 	// The health is read after the lock, so that it shows what the previous holder has done.
 	ctx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
 	defer cancel()
 	var peers []operation.Peer
-	alreadyDown := false
+	alreadyDown, mayRestart := false, ""
 	for _, s := range r.Raft.Status(ctx).Peers {
 		peers = append(peers, PeerHealth(s))
 		alreadyDown = alreadyDown || s.Member.Name == d.Peer && isDown(s)
+		if s.Member.Name != d.Peer && len(upgrades) > 0 && upgrades[0].MayRestart == s.Member.Name {
+			mayRestart = s.Member.Name
+		}
 	}
 	switch err := operation.MayStop(d.Peer, d.How, peers); {
 	case heldByOther && !alreadyDown:
 		return nil, fmt.Errorf("peer %s waits until %s has finished with peer %s: see `controld status`", d.Peer, current.Kind.Rule().Title, current.Peer)
+	case mayRestart != "" && !alreadyDown:
+		return nil, fmt.Errorf("peer %s waits, because the stopped upgrade may still restart peer %s: see `controld upgrade status`, and resume or cancel it", d.Peer, mayRestart)
 	case err != nil, heldByOther: // A rollback or a power cycle may be what brings a peer back, so it needs no lock.
 		return nil, err
 	case current != own, !held: // Another peer may be about to take or release a void lock, even one that names this step.
