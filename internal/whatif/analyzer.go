@@ -38,6 +38,8 @@ type Fencing struct {
 	Fenceable func(node string) bool
 	// Witnesses has the witnesses of every node with an armed lease.
 	Witnesses map[string][]string
+	// Exempt has the UIDs of the pods whose exemption a node has recorded in its lease.
+	Exempt map[string]bool
 }
 
 // Cluster is the input of an Analyzer.

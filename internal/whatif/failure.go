@@ -45,6 +45,15 @@ func (a *Analyzer) fencingObstacle(node string, quorum report.Quorum) string {
 	return ""
 }
 
+// classify decides whether a pod is fenced. Some exemptions depend on mounts that only the pod's node sees.
+func (a *Analyzer) classify(pod *v1.Pod) podclass.Class {
+	class := podclass.Classify(pod, a.sim.BoundVolume)
+	if !class.Exempt && a.cluster.Fencing.Exempt[string(pod.UID)] {
+		return podclass.Class{Exempt: true, Reason: podclass.UnfilterableStorage, Message: "the packet filter is not known to cut off its storage"}
+	}
+	return class
+}
+
 // failNode applies a power loss to the simulation. The Node stays, because it remains a topology domain in reality.
 func (a *Analyzer) failNode(node *v1.Node, answer report.Host) (displaced []*displacedPod) {
 	failed := *node
@@ -54,7 +63,7 @@ func (a *Analyzer) failNode(node *v1.Node, answer report.Host) (displaced []*dis
 	}
 	a.sim.SetNode(&failed)
 	for _, pod := range a.sim.PodsOn(node.Name) {
-		d, class := newDisplacedPod(a.sim, pod), podclass.Classify(pod, a.sim.BoundVolume)
+		d, class := newDisplacedPod(a.sim, pod), a.classify(pod)
 		switch {
 		case !answer.Quorum.Survives:
 			if d.pending {
@@ -157,7 +166,7 @@ func (a *Analyzer) podsWithExpiredLease(lost string) (pods []*v1.Pod) {
 			continue
 		}
 		for _, pod := range a.sim.PodsOn(node) {
-			if pod.DeletionTimestamp == nil && !podclass.Classify(pod, a.sim.BoundVolume).Exempt {
+			if pod.DeletionTimestamp == nil && !a.classify(pod).Exempt {
 				pods = append(pods, pod)
 			}
 		}

@@ -19,3 +19,12 @@ func TestFailure_FollowsLeaseTimeAndPause(t *testing.T) {
 		t.Errorf("got %+v, want a node that is not fenced because of the pause", got)
 	}
 }
+
+func TestFailure_PodThatItsNodeHasExemptedDoesNotFailOver(t *testing.T) {
+	f := newFixture()
+	f.add("StatefulSet", "x", "", "a").UID = "exempt"
+	f.Fencing.Exempt = map[string]bool{"exempt": true}
+	if got := outcomes(analyze(t, NewAnalyzer(f.cluster()), "a", report.Failure)); got != "NotFenced" {
+		t.Errorf("got %s, want NotFenced", got)
+	}
+}

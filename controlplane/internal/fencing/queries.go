@@ -31,6 +31,20 @@ func (m *Manager) Fenceable() func(node string) bool {
 	return func(node string) bool { return fenceable[node] }
 }
 
+// ExemptPods returns the UIDs of the pods whose exemption a node has recorded in its lease.
+func (m *Manager) ExemptPods() map[string]bool {
+	if !m.cachesSynced() {
+		return nil
+	}
+	exempt := map[string]bool{}
+	for _, n := range m.allNodes() {
+		for _, uid := range n.Lease.Exempt {
+			exempt[uid] = true
+		}
+	}
+	return exempt
+}
+
 // IsWitness reports whether the armed lease of a running node may depend on the named node.
 func (m *Manager) IsWitness(node string) bool {
 	current, _, err := m.leases.settings()

@@ -111,7 +111,10 @@ func (p *Predictor) loadWhatifCluster(ctx context.Context) (cluster whatif.Clust
 	if err != nil {
 		return cluster, fmt.Errorf("read the state of fencing: %w", err)
 	}
-	cluster.Fencing = whatif.Fencing{Enabled: status.Enabled, Paused: status.Paused, LeaseSeconds: status.LeaseSeconds, Fenceable: p.fencing.Fenceable(), Witnesses: map[string][]string{}}
+	cluster.Fencing = whatif.Fencing{
+		Enabled: status.Enabled, Paused: status.Paused, LeaseSeconds: status.LeaseSeconds,
+		Fenceable: p.fencing.Fenceable(), Exempt: p.fencing.ExemptPods(), Witnesses: map[string][]string{},
+	}
 	for _, node := range status.Nodes {
 		if node.State == peer.FencingArmed || node.State == peer.FencingReleasing {
 			cluster.Fencing.Witnesses[node.Name] = node.Witnesses
