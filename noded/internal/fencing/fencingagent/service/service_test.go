@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
@@ -216,6 +217,22 @@ func TestWitnessServer_FollowsTheCertificateFiles(t *testing.T) {
 		t.Error("missing files were not reported")
 	}
 	check("the new CA, with the files lost since", witness, true)
+}
+
+func TestReload_NewNodeMayWaitForItsServingCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := writeNodeState(t, t.TempDir(), newCA(t), "new")
+		serving := loadCredentials(t, dir)
+		must(t, os.Remove(bootstrap.Paths{Root: dir}.ServingCert()))
+		if err := serving.Reload(); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("after the loss of the certificate: got %v, want a missing file", err)
+		}
+		waiting := loadCredentials(t, dir)
+		time.Sleep(time.Minute)
+		if err := waiting.Reload(); !errors.Is(err, os.ErrNotExist) || waiting.CanServe() {
+			t.Errorf("after a minute without a certificate: got %v, want a missing file", err)
+		}
+	})
 }
 
 func TestLoadSettings_SurvivesAnInvalidConfiguration(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -21,9 +22,13 @@ import (
 // whenever it stops, and noded may not be running when it returns.
 const maxFormerPeers = 4
 
+// servingCertGracePeriod is how long a new node may wait for its first serving certificate before that is an error.
+const servingCertGracePeriod = time.Minute
+
 // Credentials is a copy in memory of noded's files. It is safe for concurrent use.
 type Credentials struct {
 	paths   bootstrap.Paths
+	created time.Time
 	current atomic.Pointer[snapshot]
 }
 
@@ -37,7 +42,7 @@ type snapshot struct {
 
 // NewCredentials returns credentials that trust nobody until Reload is called.
 func NewCredentials(stateDir string) *Credentials {
-	c := &Credentials{paths: bootstrap.Paths{Root: stateDir}}
+	c := &Credentials{paths: bootstrap.Paths{Root: stateDir}, created: time.Now()}
 	c.current.Store(&snapshot{roots: x509.NewCertPool(), client: &tls.Certificate{}, security: security.Settings{TLSMinVersion: "1.3"}})
 	return c
 }
@@ -56,7 +61,8 @@ func (c *Credentials) Reload() error {
 	if pair, err := c.paths.LoadClient(); ok(err) {
 		next.client = pair
 	}
-	if pair, err := bootstrap.LoadPair(c.paths.ServingCert()); ok(err) {
+	isNew := next.serving == nil && time.Since(c.created) < servingCertGracePeriod
+	if pair, err := bootstrap.LoadPair(c.paths.ServingCert()); (!isNew || !errors.Is(err, fs.ErrNotExist)) && ok(err) {
 		next.serving = pair
 	}
 	if settings, err := security.Load(c.paths.Root); ok(err) {
