@@ -8,7 +8,7 @@
 //     address of each peer.
 //  3. When a host has its new address, its PeerUpdater changes the peer's identity and restarts controld. Before the
 //     start, [UpdateFiles] runs as root and edits /etc/controld. The peer issues new certificates, and announces its
-//     address as an ordinary membership change.
+//     address as an ordinary membership change. If the move changes no peer's address, the peers restart in turn.
 //  4. Once a majority has applied the move, the leader's [ClusterUpdater] sends the addresses to the nodes and edits the
 //     API objects. Its progress is in the store, so a restore of an older snapshot makes it repeat the work.
 //

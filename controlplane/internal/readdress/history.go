@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -26,6 +27,10 @@ type move struct {
 }
 
 func (m move) String() string { return strings.Join(m.Mapping.Strings(), " ") }
+
+func (m move) movesPeer() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(m.Peers)), transition.changes)
+}
 
 // transition holds an address before and after a move. The two may be equal.
 type transition struct {

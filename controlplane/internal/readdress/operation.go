@@ -35,9 +35,8 @@ func (s *Service) Unfinished(context.Context) ([]operation.Status, error) {
 	if last.ID == "" || err != nil {
 		return nil, err
 	}
-	remaining, movesPeer := len(record.Nodes), false
+	remaining := len(record.Nodes)
 	for id, t := range last.Peers {
-		movesPeer = movesPeer || t.changes()
 		if t.changes() && members[id] == t.From {
 			remaining++
 		}
@@ -56,7 +55,7 @@ func (s *Service) Unfinished(context.Context) ([]operation.Status, error) {
 	default:
 		status.State, status.Progress = operation.Planned, last.String()+" starts when a peer's host has its new address"
 	}
-	if !last.isCancellation() && (movesPeer || status.State == operation.Stopped) {
+	if !last.isCancellation() && (last.movesPeer() || status.State == operation.Stopped) {
 		status.Cancel = "controld readdress --cancel"
 	}
 	return []operation.Status{status}, nil

@@ -16,6 +16,8 @@ const (
 	checkInterval = time.Second
 	// restartDelay lets the response to the request that brought a move leave before the sockets close.
 	restartDelay = 250 * time.Millisecond
+	// turnTimeout is how long a peer waits for each peer that restarts before it, because that one may be down for good.
+	turnTimeout = time.Minute
 )
 
 // PeerUpdater shares the history with the other peers and applies it to this one. All exported fields are required.
@@ -29,14 +31,17 @@ type PeerUpdater struct {
 	CheckNextStart func() error
 	Log            *slog.Logger
 
-	restarting bool // is set once the files are ready for a restart, and needs State.requestMu
+	// These fields need State.requestMu.
+	restarting   bool      // is set once the files are ready for a restart
+	awaitedMove  string    // the ID of the move for which this peer last waited for its turn
+	waitingSince time.Time // when that wait began
 }
 
 // Apply applies moves as they become due. It returns true when controld must restart, and false when ctx ends.
 func (u *PeerUpdater) Apply(ctx context.Context) (restart bool) {
 	for ctx.Err() == nil {
 		stored, changed := u.State.watch()
-		restart, err := u.applyDue()
+		restart, err := u.applyDue(ctx)
 		if restart {
 			pause(ctx, nil, restartDelay, true)
 			return true
@@ -56,7 +61,7 @@ func (u *PeerUpdater) Apply(ctx context.Context) (restart bool) {
 	return false
 }
 
-func (u *PeerUpdater) applyDue() (restart bool, err error) {
+func (u *PeerUpdater) applyDue(ctx context.Context) (restart bool, err error) {
 	u.State.requestMu.Lock()
 	defer u.State.requestMu.Unlock()
 	pending := u.State.get().pending()
@@ -78,6 +83,10 @@ func (u *PeerUpdater) applyDue() (restart bool, err error) {
 	restart = address != running.Address || vip != running.Cluster.VIP ||
 		slices.ContainsFunc(u.Config.LoadBalancerAddresses, func(r string) bool { return translateAll(mappings)(r) != r })
 	if restart {
+		// A peer whose host has moved cannot serve until it restarts, and the others may need it for a quorum.
+		if !slices.ContainsFunc(due, move.movesPeer) && !u.hasTurn(ctx, due[len(due)-1]) {
+			return false, nil
+		}
 		if err := u.prepareRestart(address, vip, mappings); err != nil {
 			return false, err
 		}
@@ -85,6 +94,20 @@ func (u *PeerUpdater) applyDue() (restart bool, err error) {
 	err = u.State.markApplied(due)
 	u.restarting = restart && err == nil
 	return u.restarting, err
+}
+
+// hasTurn lets the peers restart in the order of their names, so that the API stays available. It does not use the
+// disruption lock, which needs a quorum and is refused for as long as one of three peers is down.
+func (u *PeerUpdater) hasTurn(ctx context.Context, m move) bool {
+	if u.awaitedMove != m.ID {
+		u.awaitedMove, u.waitingSince = m.ID, time.Now()
+	}
+	peers := u.State.exchangeWithAll(ctx, u.Raft, u.Raft.Members(), nil)
+	position := slices.IndexFunc(peers, func(p peerView) bool { return p.id == u.State.identity.ID })
+	if time.Since(u.waitingSince) >= time.Duration(position)*turnTimeout || !slices.ContainsFunc(peers, func(p peerView) bool { return p.Serving }) {
+		return true
+	}
+	return !slices.ContainsFunc(peers[:position], func(p peerView) bool { return !p.Serving || p.hasPending(m) })
 }
 
 // prepareRestart writes the files from which the next process takes its addresses.

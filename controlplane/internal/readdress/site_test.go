@@ -168,7 +168,7 @@ func (s *site) settle() {
 		for i, p := range slices.Backward(s.peers) {
 			_, err := p.adoptRestoredVIP(p.service().exchange(s.t.Context(), nil))
 			must(s.t, err)
-			restart, err := p.applyDue()
+			restart, err := p.applyDue(s.t.Context())
 			must(s.t, err)
 			if restart {
 				p.start()
