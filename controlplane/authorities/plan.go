@@ -147,8 +147,8 @@ func partitionCAsByUse(all []pki.Generation, s Observation) (keep, retired []pki
 }
 
 // Rotation returns the document with a new CA generation. It returns the document unchanged if a rotation has just
-// happened and the previous generation is still trusted. It fails if a peer cannot take part, or if the cluster is under
-// a site CA.
+// happened and the previous generation is still trusted. It fails if a peer has never published a report, or if the
+// cluster is under a site CA. A peer that is down does not prevent it.
 func Rotation(s Observation) (*seal.Contents, error) {
 	if s.Document != nil && s.Document.Authorities[0].UnderSiteCA() {
 		return nil, errUnderSiteCA
@@ -159,7 +159,7 @@ func Rotation(s Observation) (*seal.Contents, error) {
 // SelfSignedRotation is like Rotation, but takes a cluster that is under a site CA out of the site's PKI.
 func SelfSignedRotation(s Observation) (*seal.Contents, error) {
 	if len(s.Behind) > 0 {
-		return nil, fmt.Errorf("these peers are down or run a version without CA rotation: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
+		return nil, fmt.Errorf("these peers have not reported that they support CA rotation: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
 	}
 	doc := *s.Document
 	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < duplicateRotationWindow && !doc.Authorities[0].UnderSiteCA() {
