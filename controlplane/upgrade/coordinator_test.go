@@ -265,3 +265,18 @@ func TestCommand_TaskDoesNotDependOnLeaderVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestProgress_ShowsTheEndedRollbackAfterAPreflightCheck(t *testing.T) {
+	k := newCoordinatorWithPackage(t, "Section: admin")
+	rollback := Plan{ID: "id-back", Back: true, Stage: Done, At: 1, Hosts: []Host{{Peer, "a", upkeep.Versions{"controld": "1"}}}}
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: rollback.storedPlan()}))
+	for range 2 {
+		check, err := k.Begin(t.Context(), Request{Check: true})
+		must(t, err)
+		check.Stage = Done
+		must(t, k.Records.Write(t.Context(), map[string]any{planKey: check.storedPlan()}))
+		if p, err := k.Progress(""); err != nil || p.ID != rollback.ID || !p.Back {
+			t.Errorf("got %+v, %v, want the rollback", p, err)
+		}
+	}
+}
