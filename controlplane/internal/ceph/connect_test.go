@@ -27,7 +27,7 @@ func TestDisconnect_ReplacesAnUnreadableRecordUnlessAPVExists(t *testing.T) {
 	m := New(&feature.Peer{}, secretstoretest.New(t))
 	withLostKey, err := secretstoretest.New(t).Keyring.Encrypt(connectionKey, []byte(`{"disconnected": true}`))
 	if err == nil {
-		_, err = m.secrets.Records.Proposer.Propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(connectionKey), Value: withLostKey}})
+		_, err = m.secrets.Records.Propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(connectionKey), Value: withLostKey}})
 	}
 	if err != nil {
 		t.Fatal(err)
