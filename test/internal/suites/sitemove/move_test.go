@@ -132,7 +132,7 @@ func startMove(t *testing.T, early ...testbed.Host) (subnet string) {
 	t.Helper()
 	subnet, readdress := nextMove()
 	bed.Host(1).Run(t, readdress, "is planned")
-	bed.Host(1).Run(t, "controld status || true", "is planned")
+	bed.Host(1).Run(t, "controld status || true", "readdress (planned)")
 	for _, h := range early {
 		moveHost(t, h, subnet)
 	}
