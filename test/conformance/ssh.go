@@ -10,14 +10,15 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"regexp"
 
 	"golang.org/x/crypto/ssh"
 
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// kubeletAsNoded precedes each command, because upstream's tests stop and start the node agent as the unit kubelet.
-const kubeletAsNoded = `systemctl() { command systemctl "${@/#kubelet/noded}"; }` + "\n"
+// kubeletUnit matches the commands with which upstream's tests stop and start the node agent.
+var kubeletUnit = regexp.MustCompile(`(systemctl \w+) kubelet\b`)
 
 // serveSSH answers on port 22 of each host until ctx ends, for the upstream tests that run commands on nodes. It writes
 // the only key that it accepts to keyFile.
@@ -33,7 +34,7 @@ func serveSSH(ctx context.Context, c cluster.Cluster, keyFile string) error {
 		}
 		context.AfterFunc(ctx, func() { _ = listener.Close() })
 		server := sshServer{config, func(script string) *exec.Cmd {
-			return c.Command(ctx, "in", fmt.Sprint(i), "bash", "-c", kubeletAsNoded+script)
+			return c.Command(ctx, "in", fmt.Sprint(i), "bash", "-c", kubeletUnit.ReplaceAllString(script, "$1 noded"))
 		}}
 		go server.serve(listener)
 	}
