@@ -30,7 +30,7 @@ var exclusions = []struct {
 	{"the test needs Internet access", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`), nil},
 	{"the test needs third-party CockroachDB images", regexp.MustCompile(`working CockroachDB cluster`), nil},
 	{"the test needs FlexVolume, which Tripod does not support", regexp.MustCompile(`Flexvolumes`), nil},
-	{"the test needs hardware, a kernel feature or additional software that the test hosts lack", regexp.MustCompile(`\[Feature:(GPUDevicePlugin|SELinux\w*|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|DownwardAPIHugePages)\]`), nil},
+	{"the test needs hardware, a kernel feature or additional software that the test hosts lack", regexp.MustCompile(`CSI Mock selinux|different SELinux context|\[Feature:(GPUDevicePlugin|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|DownwardAPIHugePages)\]`), nil},
 	{"the test reconfigures CoreDNS pods, which Tripod does not run", regexp.MustCompile(`DNS configMap nameserver`), nil},
 	{"the test is a long-running performance or load test", regexp.MustCompile(`\[Feature:(\w+ResourceUsageTracking|PodGarbageCollector|PerformanceDNS|Networking-Performance)\]`), nil},
 	{"upstream marks the test as flaky", regexp.MustCompile(`\[Flaky\]`), nil},
