@@ -38,6 +38,7 @@ var exclusions = []struct {
 	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`), nil},
 	{"the test kills upstream's daemons by name, or looks for their iptables chains", regexp.MustCompile(`DaemonRestart|Services should work after restarting|should recreate its iptables rules`), nil},
 	{"the test looks for subPath mounts in kubelet's private directory", regexp.MustCompile(`subPath should (remount stale|unmount if pod)`), nil},
+	{"the test takes snapshots of local volumes that are in use, which the hosts' ext4 pools refuse", regexp.MustCompile(`\[Driver: disks\..*snapshottable-stress`), nil},
 	{needsSidecarsReason, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`), func(e environment) bool { return e.sidecars }},
 	{"the test needs the kernel's RBD client on two nodes, and only one emulated host has it", regexp.MustCompile(`\[Driver: replicated\.ceph.*(different|multiple) node`), nil},
 	{"the test needs the kernel's RBD client, and so takes minutes on an emulated host", regexp.MustCompile(`\[Driver: replicated\.ceph`), func(e environment) bool { return e.ceph && e.guest }},
