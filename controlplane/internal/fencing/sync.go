@@ -51,8 +51,8 @@ func (m *Manager) trySync(ctx context.Context, name string, request fencing.Sync
 		request.CleanedUp = ""
 	}
 	now := time.Now()
-	avoided := updateAvoided(n.record, request.Report.Unresponsive, now)
 	pool, changing := m.witnesses.get(func() *witnessPool { return newWitnessPool(m.allNodes(), m.cfg.PeerMatcher()) })
+	avoided := updateAvoided(n.record, request.Report.Unresponsive, pool, now)
 	lease, write, err := fencing.Sync(n.Lease, request, pool.choose(node, n.Lease.Witnesses, avoided, now), rand.Text())
 	if err != nil {
 		return response, err

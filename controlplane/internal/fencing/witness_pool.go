@@ -30,6 +30,7 @@ const (
 
 type candidate struct {
 	ref        fencing.WitnessRef
+	lease      string // the ID of its own lease
 	position   uint64
 	zone, rack string
 	// seemsDown limits the candidate to the nodes that already use it. They know better whether it answers.
@@ -55,7 +56,7 @@ func newWitnessPool(nodes []nodeLease, isPeer func(*corev1.Node) bool) *witnessP
 		if isPeer(n.node) {
 			ring = &pool.peers
 		}
-		*ring = append(*ring, candidate{ref, ringPosition(ref.Node), zoneOf(n.node), rackOf(n.node), n.seemsDown()})
+		*ring = append(*ring, candidate{ref, n.Lease.ID, ringPosition(ref.Node), zoneOf(n.node), rackOf(n.node), n.seemsDown()})
 		if !n.seemsDown() {
 			pool.available++
 		}
@@ -129,7 +130,7 @@ func (s spread) cost(domain string) int {
 // result, so that the lease stays valid while all peer hosts are off.
 func (p *witnessPool) choose(node *corev1.Node, current []fencing.WitnessRef, avoided []avoidedWitness, now time.Time) []fencing.WitnessRef {
 	usable := func(c candidate) bool {
-		return c.ref.Node != node.Name && !isAvoided(avoided, c.ref.Node, now) && (!c.seemsDown || slices.Contains(current, c.ref))
+		return c.ref.Node != node.Name && !isAvoided(avoided, c.ref.Node, c.lease, now) && (!c.seemsDown || slices.Contains(current, c.ref))
 	}
 	position := ringPosition(node.Name)
 	workers, peers := successors(p.workers, position, usable), successors(p.peers, position, usable)
@@ -167,6 +168,16 @@ func successors(ring []candidate, position uint64, usable func(candidate) bool) 
 		}
 	}
 	return window
+}
+
+// leaseOf returns the ID of a candidate's lease, or "" if the node is no candidate.
+func (p *witnessPool) leaseOf(node string) string {
+	for _, ring := range [][]candidate{p.workers, p.peers} {
+		if i := slices.IndexFunc(ring, func(c candidate) bool { return c.ref.Node == node }); i >= 0 {
+			return ring[i].lease
+		}
+	}
+	return ""
 }
 
 // complete reports whether every node of the cluster can be a witness.
