@@ -158,7 +158,7 @@ func (s *Server) build() error {
 	if !ok {
 		return fmt.Errorf("the aggregator's delegate has the unexpected type %T", s.front.GenericAPIServer.NextDelegate())
 	}
-	if err := wrapStartHooks(s.front.GenericAPIServer); err != nil {
+	if err := s.wrapStartHooks(); err != nil {
 		return err
 	}
 	if err := s.installRouter(kube); err != nil {

@@ -20,18 +20,22 @@ type startHook = genericapiserver.PostStartHookFunc
 // startHookWrappers lists the post-start hooks that fail if the store is slow or has no quorum, or if admission rejects
 // their objects. Upstream then ends the process. Here, that would also remove a Raft voter, which would add load by
 // reading the whole store again.
-var startHookWrappers = map[string]func(name string, hook startHook) startHook{
-	bootstrapHook:                         repeatStartHook,
-	rbacrest.PostStartHookName:            repeatStartHook,
-	schedulingrest.PostStartHookName:      repeatStartHook,
-	flowcontrolrest.PostStartHookName:     repeatStartHook,
-	"start-service-ip-repair-controllers": tolerateStartHook,
+func (s *Server) startHookWrappers() map[string]func(name string, hook startHook) startHook {
+	return map[string]func(name string, hook startHook) startHook{
+		bootstrapHook:                     repeatStartHook,
+		rbacrest.PostStartHookName:        repeatStartHook,
+		schedulingrest.PostStartHookName:  repeatStartHook,
+		flowcontrolrest.PostStartHookName: repeatStartHook,
+		"start-service-ip-repair-controllers": func(name string, hook startHook) startHook {
+			return tolerateStartHook(name, hook, s.repairClusterIPs)
+		},
+	}
 }
 
 // wrapStartHooks applies startHookWrappers. Upstream can disable a hook, but has no way to replace it or to call it.
-func wrapStartHooks(server *genericapiserver.GenericAPIServer) error {
-	hooks := server.PostStartHooks()
-	for name, wrap := range startHookWrappers {
+func (s *Server) wrapStartHooks() error {
+	hooks := s.front.GenericAPIServer.PostStartHooks()
+	for name, wrap := range s.startHookWrappers() {
 		entry, ok := hooks[name]
 		if !ok { // The configuration has disabled its API.
 			continue
@@ -62,11 +66,13 @@ func repeatStartHook(name string, hook startHook) startHook {
 	}
 }
 
-// tolerateStartHook is for a hook that starts loops, and only waits for their first pass. It must not run twice.
-func tolerateStartHook(name string, hook startHook) startHook {
+// tolerateStartHook is for a hook that starts loops, and only waits for their first pass. It must not run twice, so
+// replacement takes over the loops that its failure may have ended.
+func tolerateStartHook(name string, hook startHook, replacement func(genericapiserver.PostStartHookContext)) startHook {
 	return func(ctx genericapiserver.PostStartHookContext) error {
 		if err := hook(ctx); err != nil && ctx.Err() == nil {
-			slog.Warn("the first check of the Services' addresses and ports is late; the API server starts without it", "hook", name, "err", err)
+			slog.Warn("the first check of the Services' addresses and ports has not succeeded yet; the API server starts, and retries it", "hook", name, "err", err)
+			go replacement(ctx)
 		}
 		return nil
 	}

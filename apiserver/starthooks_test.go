@@ -14,13 +14,17 @@ import (
 
 // MissingStartHooks returns the hooks that have a wrapper, but that the server does not have.
 func (s *Server) MissingStartHooks() []string {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(startHookWrappers)), func(name string) bool {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(s.startHookWrappers())), func(name string) bool {
 		_, ok := s.front.GenericAPIServer.PostStartHooks()[name]
 		return ok
 	})
 }
 
 func TestStartHookWrappers_NeverReturnTheHooksError(t *testing.T) {
+	// The replacement calls the hook, so that it is counted.
+	tolerate := func(name string, hook startHook) startHook {
+		return tolerateStartHook(name, hook, func(ctx genericapiserver.PostStartHookContext) { _ = hook(ctx) })
+	}
 	for _, c := range []struct {
 		name                string
 		wrap                func(string, startHook) startHook
@@ -29,7 +33,8 @@ func TestStartHookWrappers_NeverReturnTheHooksError(t *testing.T) {
 	}{
 		{"repeats until it succeeds", repeatStartHook, 100, 101, time.Hour},
 		{"repeats until the server stops", repeatStartHook, 100, 3, 3*startHookPause - time.Second},
-		{"runs once", tolerateStartHook, 100, 1, time.Hour},
+		{"starts no replacement after a success", tolerate, 0, 1, time.Hour},
+		{"starts the replacement after a failure", tolerate, 100, 2, time.Hour},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -42,6 +47,7 @@ func TestStartHookWrappers_NeverReturnTheHooksError(t *testing.T) {
 					}
 					return nil
 				})(genericapiserver.PostStartHookContext{Context: ctx})
+				synctest.Wait()
 				if err != nil || calls != c.wantCalls {
 					t.Errorf("got %v after %d calls, want no error after %d", err, calls, c.wantCalls)
 				}
