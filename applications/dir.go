@@ -44,8 +44,8 @@ type possibleRename struct{ file, earlierHash string }
 // maxPossibleRenames allows every combination of eight files.
 const maxPossibleRenames = 1<<8 - 1
 
-// lastSuffix matches what a rename has appended to a manifest's name, such as .bak.
-var lastSuffix = regexp.MustCompile(`(~|\.[^./]+)$`)
+// manifestWithSuffix matches a manifest's path to which a rename has appended something, such as .bak or -disabled.
+var manifestWithSuffix = regexp.MustCompile(`(?i)^(.*\.(?:ya?ml|json))[^/]+$`)
 
 var manifestExtensions = []string{".yaml", ".yml", ".json"}
 
@@ -154,7 +154,7 @@ func extendHash(hash, path string, fi fs.FileInfo) string {
 
 // addIgnoredFile notes a file such as db.yaml.bak if there is no db.yaml.
 func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
-	original := lastSuffix.ReplaceAllString(path, "")
+	original := manifestWithSuffix.ReplaceAllString(path, "$1")
 	if !isManifest(original) || slices.Contains(e.files, original) || len(e.possibleRenames) >= maxPossibleRenames {
 		return
 	}

@@ -295,6 +295,13 @@ func TestDirectory_RenameInSubdirectoryPrunesNothing(t *testing.T) {
 			c.wantState("shop", Broken, "ignored name")
 		}
 		must(c.T, os.Rename(c.manifestPath("shop/c.yaml.off"), c.manifestPath("shop/c.yaml")))
+		for _, suffix := range []string{"~", "-disabled", "_old", ".bak.1", ".bak~"} {
+			must(c.T, os.Rename(c.manifestPath("shop/d.yaml"), c.manifestPath("shop/d.yaml"+suffix)))
+			c.syncDirectory()
+			c.wantHistory("")
+			c.wantState("shop", Broken, "ignored name")
+			must(c.T, os.Rename(c.manifestPath("shop/d.yaml"+suffix), c.manifestPath("shop/d.yaml")))
+		}
 		before := fingerprint(scanDirectory(c.watcher.Dir))
 		c.uninstall("shop/b.yaml.bak")
 		c.wantHistory("-ConfigMap/b") // The backup of an earlier version does not prevent that.
