@@ -28,13 +28,24 @@ func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
 		s.State, s.Cancel, s.Steps = operation.Running, "controld upgrade pause; controld upgrade cancel", []string{p.hostStep()}
 	}
 	// A timeout stops the plan, but not apt on the host. By then, the disruption lock has expired.
-	if h, _ := p.Current(); p.mayStopPeerOn(h) && slices.Contains(p.Stopped, noReportMessage(h)) {
+	if h, _ := p.Current(); p.mayStopPeerOn(h) && slices.Contains(p.Stopped, timeoutMessage(p.Stage)) {
 		var r upkeep.Report
 		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.taskID() {
-			s.MayRestart = h.Name
+			s.MayRestart = k.namesOf(h)
 		}
 	}
 	return []operation.Status{s}, nil
+}
+
+// namesOf returns the name of a host and a node's addresses, because the peer on its host can have another name.
+func (k *Coordinator) namesOf(h Host) []string {
+	_, nodes, _, _ := k.Cluster.Kube() // After an error, the name is all that is known.
+	for _, n := range nodes {
+		if h.Role == Node && n.Name == h.Name {
+			return append(memberFromNode(n).Addresses, h.Name)
+		}
+	}
+	return []string{h.Name}
 }
 
 // hostStep identifies the turn of the current host, which lasts until the cluster is healthy again.

@@ -18,7 +18,7 @@ type twoHealthyPeers struct{}
 func (twoHealthyPeers) ClusterID() uint64 { return 0 }
 
 func (twoHealthyPeers) Members() []raftfsm.Member {
-	return []raftfsm.Member{{Name: "a", Voter: true}, {Name: "b", Voter: true}}
+	return []raftfsm.Member{{Name: "a", PeerAddr: "a:2380", Voter: true}, {Name: "b", PeerAddr: "b:2380", Voter: true}}
 }
 
 func (r twoHealthyPeers) Status(context.Context) (s raftfsm.Status) {
@@ -101,6 +101,10 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 	timedOut, _ := Next(installing, Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Waited: time.Hour})
 	cancelled, err := Command(timedOut, "cancel")
 	must(t, err)
+	timedOutBesideObstacle, _ := Next(installing, Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Peers: []string{"peer b is not ready"}, Waited: time.Hour})
+	nodeOnA := Host{Role: Node, Name: "worker"}
+	timedOutAsNode, _ := Next(Plan{ID: "id", Request: Request{System: true}, Stage: Install, Hosts: []Host{nodeOnA}},
+		Observation{Reports: map[string]upkeep.Report{nodeOnA.String(): {}}, Waited: time.Hour})
 	paused := installing
 	paused.Stopped = []string{pausedReason}
 	for name, tc := range map[string]struct {
@@ -108,11 +112,13 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 		reported, peer string
 		wantRefusal    bool
 	}{
-		"the task still runs":      {plan: timedOut, peer: "b", wantRefusal: true},
-		"the same peer stops":      {plan: timedOut, peer: "a"},
-		"the task has ended":       {plan: timedOut, peer: "b", reported: timedOut.taskID()},
-		"the upgrade is cancelled": {plan: cancelled, peer: "b"},
-		"the upgrade is paused":    {plan: paused, peer: "b"},
+		"the task still runs":       {plan: timedOut, peer: "b", wantRefusal: true},
+		"a peer was unhealthy":      {plan: timedOutBesideObstacle, peer: "b", wantRefusal: true},
+		"the node has another name": {plan: timedOutAsNode, peer: "b", wantRefusal: true},
+		"the same peer stops":       {plan: timedOut, peer: "a"},
+		"the task has ended":        {plan: timedOut, peer: "b", reported: timedOut.taskID()},
+		"the upgrade is cancelled":  {plan: cancelled, peer: "b"},
+		"the upgrade is paused":     {plan: paused, peer: "b"},
 	} {
 		must(t, k.Records.Write(t.Context(), map[string]any{planKey: tc.plan.storedPlan()}))
 		must(t, k.StoreReport(t.Context(), a, upkeep.Report{Order: tc.reported}))

@@ -279,7 +279,7 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 		p.Held = p.Runs() && p.stageIsDisruptive() && len(p.stopObstacles(s)) > 0
 	}
 	if len(waits) > 0 && s.Waited > stageTimeouts[p.Stage] {
-		p.Stopped = append([]string{fmt.Sprintf("the stage %q did not finish within %s", p.Stage, stageTimeouts[p.Stage])}, waits...)
+		p.Stopped = append([]string{timeoutMessage(p.Stage)}, waits...)
 	}
 	if n := len(p.Stopped); n > maxListedProblems {
 		p.Stopped = append(p.Stopped[:maxListedProblems:maxListedProblems], fmt.Sprintf("and %d more", n-maxListedProblems))
@@ -288,6 +288,10 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 		p = p.applyPendingCommand()
 	}
 	return p, waits
+}
+
+func timeoutMessage(s Stage) string {
+	return fmt.Sprintf("the stage %q did not finish within %s", s, stageTimeouts[s])
 }
 
 func noReportMessage(h Host) string {

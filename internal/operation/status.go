@@ -24,8 +24,9 @@ type Status struct {
 	SkippedNodes []string `json:"skippedNodes,omitempty"`
 	// Steps identifies the unfinished steps that stop a peer. A step holds the disruption lock only while it is listed.
 	Steps []string `json:"-"`
-	// MayRestart names a host that may still restart, because its task has outlasted the stopped operation.
-	MayRestart string `json:"-"`
+	// MayRestart has the name and addresses of a host that may still restart, because its task has outlasted the stopped
+	// operation.
+	MayRestart []string `json:"-"`
 }
 
 // String returns the operation's line in `controld status`.

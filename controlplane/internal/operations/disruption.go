@@ -3,8 +3,10 @@ package operations
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -47,6 +49,10 @@ func isDown(s raftfsm.PeerStatus) bool {
 	return !s.Reachable && !s.LastContact.IsZero() && time.Since(s.LastContact) >= silenceUntilDown
 }
 
+func isNamedIn(m raftfsm.Member, namesAndAddresses []string) bool {
+	return slices.Contains(namesAndAddresses, m.Name) || slices.Contains(namesAndAddresses, hostport.Host(m.PeerAddr))
+}
+
 // Lock takes the disruption lock, or returns why the peer must not stop now. It does not wait, and may be repeated.
 func (r *Registry) Lock(ctx context.Context, d Disruption) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
@@ -86,7 +92,7 @@ func (r *Registry) PrepareLock(ctx context.Context, d Disruption, values map[str
 	for _, s := range r.Raft.Status(ctx).Peers {
 		peers = append(peers, PeerHealth(s))
 		alreadyDown = alreadyDown || s.Member.Name == d.Peer && isDown(s)
-		if s.Member.Name != d.Peer && len(upgrades) > 0 && upgrades[0].MayRestart == s.Member.Name {
+		if s.Member.Name != d.Peer && len(upgrades) > 0 && isNamedIn(s.Member, upgrades[0].MayRestart) {
 			mayRestart = s.Member.Name
 		}
 	}
