@@ -98,6 +98,7 @@ func (p *Provisioner) Call(ctx context.Context, method string, request, response
 			return c.createSnapshot(ctx, pool, ceph.Snapshot{Volume: volume, Name: name})
 		})
 	case *csi.DeleteSnapshotRequest:
+		c.callTimeout = p.deleteCallTimeout
 		in(r.GetSnapshotId(), func(ctx context.Context, _, name string) (proto.Message, error) {
 			return &csi.DeleteSnapshotResponse{}, c.deleteSnapshot(ctx, name)
 		})
