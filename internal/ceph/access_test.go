@@ -97,6 +97,17 @@ func testOneWriter(t *testing.T, c *cephtest.Cluster) {
 	}
 }
 
+// A metadata server evicts a client without giving a duration.
+func testEvictionLasts(t *testing.T, c *cephtest.Cluster) {
+	const address = "127.0.0.1:0/4711"
+	c.Run(t, "ceph", "osd", "blocklist", "add", address)
+	var osdMap struct{ Blocklist map[string]string }
+	must(t, json.Unmarshal([]byte(c.Run(t, "ceph", "osd", "dump", "--format=json")), &osdMap))
+	if until := osdMap.Blocklist[address]; until < time.Now().AddDate(0, 0, 28).Format(time.DateOnly) {
+		t.Errorf("got an entry until %q, want one for 30 days", until)
+	}
+}
+
 func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
 	ctx, a, blocks := t.Context(), attachment("registering", "a"), lastingBlocks(t, c)
 	must(t, c.BlockPool.Create(ctx, a.Volume, mib, nil))

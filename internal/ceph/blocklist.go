@@ -16,6 +16,10 @@ const recordPrefix = "tripod/clients/"
 // blocklistDuration replaces Ceph's default of an hour, because a host can stay frozen for any length of time.
 const blocklistDuration = 10 * 365 * 24 * time.Hour
 
+// evictionDuration is how long a client that Ceph evicts stays blocked, in a cluster that Tripod has set up. Ceph's default
+// of an hour would let a frozen host write again before RenewBlocks can replace the entry.
+const evictionDuration = 30 * 24 * time.Hour
+
 const blocklistTimeLayout = "2006-01-02T15:04:05.999999-0700"
 
 // sessionExpiry is longer than a metadata server keeps the session of a silent client.
@@ -73,7 +77,7 @@ func (c Client) block(ctx context.Context, volume string, attachments []Attachme
 }
 
 // RenewBlocks puts the clients of revoked attachments on the blocklist again if they are missing from it. Ceph never changes
-// the end of an entry, so one that Ceph added before the revocation, when it evicted the client, ends after an hour.
+// the end of an entry, so one that Ceph added before the revocation, when it evicted the client, ends early.
 //
 // It returns the earliest end of a recorded client's entry, or the zero time. The caller must call it again then.
 func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {

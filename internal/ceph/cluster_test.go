@@ -35,6 +35,7 @@ func TestCluster(t *testing.T) {
 	t.Run("GrantShutsOutTheOldWriter", func(t *testing.T) { testOneWriter(t, c) })
 	t.Run("UnfinishedCopyIsReplaced", func(t *testing.T) { testUnfinishedCopy(t, c) })
 	t.Run("RevokeDuringRegisterIsNoticed", func(t *testing.T) { testRevokeDuringRegister(t, c) })
+	t.Run("EvictionLasts", func(t *testing.T) { testEvictionLasts(t, c) })
 	t.Run("ReleaseDuringRevokeLeavesNoEntry", func(t *testing.T) { testReleaseDuringRevoke(t, c) })
 	t.Run("CopyOfADeletedSnapshotFails", func(t *testing.T) { testSnapshotDeletedDuringCopy(t, c) })
 	t.Run("InterruptedRemovalIsFinished", func(t *testing.T) { testInterruptedRemoval(t, c) })

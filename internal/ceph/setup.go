@@ -69,6 +69,7 @@ func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) e
 	metadata, data := fileSystem+".meta", fileSystem+".data"
 	commands := [][]string{
 		{"config", "set", "mon", "auth_allow_insecure_global_id_reclaim", "false"},
+		{"config", "set", "mon", "mon_osd_blocklist_default_expire", strconv.Itoa(int(evictionDuration.Seconds()))},
 		{"config", "set", "osd", "osd_pool_default_read_lease_ratio", readLeaseRatio},
 		{"config", "set", "global", "mon_client_ping_interval", monitorPingInterval},
 		{"config", "set", "global", "mon_client_ping_timeout", monitorPingTimeout},
