@@ -101,7 +101,8 @@ func backupCancelCommand() *cobra.Command {
 	c := cli.Changing(&cobra.Command{
 		Use:   "cancel",
 		Short: "Stop the running backup or verification",
-		Long: `Stop the running backup or verification. Existing sets are not affected.
+		Long: `Stop the running backup or verification, and withdraw the pending repetition of
+an interrupted or partial backup. Existing sets are not affected.
 
 With --restores, stop the restores of volumes instead. Their PVCs stay Pending
 until you repeat the restore or delete them.`,

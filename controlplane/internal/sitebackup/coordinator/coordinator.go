@@ -127,13 +127,15 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 	}
 }
 
+// cancel ends the running task, and withdraws the repetition of an interrupted or partial backup.
 func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) error {
-	t := c.tasks.running()
-	if t == nil {
-		return nil
+	if t := c.tasks.running(); t != nil {
+		t.cancel(errCancelled)
+		if err := t.wait(ctx); err != nil {
+			return err
+		}
 	}
-	t.cancel(errCancelled)
-	return t.wait(ctx)
+	return c.runs.update(ctx, func(s *sitebackup.State) { s.BackupInterruptions, s.BackupRetry = 0, time.Time{} })
 }
 
 func (c *coordinator) list(ctx context.Context) (sitebackup.SetList, error) {

@@ -153,6 +153,15 @@ func TestRuns_InterruptedBackupIsRepeatedWithBackoff(t *testing.T) {
 	wantEqual(t, "due after a finished backup", dueAfter(runs, maxRetryDelay), false)
 }
 
+func TestCancel_WithdrawsAPendingRepetition(t *testing.T) {
+	f, ctx := newFixture(t), t.Context()
+	_, err := f.runs.Begin(ctx, operation.Backup, "interrupted", false)
+	must(t, errors.Join(err, f.runs.failUnfinished(ctx), f.cancel(ctx, hostapi.None{})))
+	s, _, err := f.runs.state()
+	must(t, err)
+	wantEqual(t, "due", schedule{}.backupDue(s, s.Backup.Finished.Add(maxRetryDelay)), false)
+}
+
 func TestDelete_KeepsDataThatMayBeNeeded(t *testing.T) {
 	f, ctx, request := newFixture(t), t.Context(), sitebackup.SetRequest{Set: "a"}
 	must(t, f.WriteSet(ctx, sitebackup.Set{ID: "a"}))
