@@ -108,6 +108,15 @@ func testEvictionLasts(t *testing.T, c *cephtest.Cluster) {
 	}
 }
 
+func testEvictionIgnoresSlowOSDs(t *testing.T, c *cephtest.Cluster) {
+	const option = "defer_client_eviction_on_laggy_osds"
+	var settings map[string]string
+	must(t, json.Unmarshal([]byte(c.Run(t, "ceph", "tell", "mds."+c.FileSystem.Name+":0", "config", "get", option)), &settings))
+	if got := settings[option]; got != "false" {
+		t.Errorf("got %s = %q on the active metadata server, want false", option, got)
+	}
+}
+
 func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
 	ctx, a, blocks := t.Context(), attachment("registering", "a"), lastingBlocks(t, c)
 	must(t, c.BlockPool.Create(ctx, a.Volume, mib, nil))
