@@ -97,7 +97,7 @@ func testOneWriter(t *testing.T, c *cephtest.Cluster) {
 	}
 }
 
-// A metadata server evicts a client without giving a duration.
+// testEvictionLasts adds a blocklist entry without a duration, as a metadata server does when it evicts a client.
 func testEvictionLasts(t *testing.T, c *cephtest.Cluster) {
 	const address = "127.0.0.1:0/4711"
 	c.Run(t, "ceph", "osd", "blocklist", "add", address)

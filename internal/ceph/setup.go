@@ -60,8 +60,9 @@ const readLeaseRatio = "0.4"
 // 30 s, a standby metadata server would learn of its new rank long after fencing. These are in seconds.
 const monitorPingInterval, monitorPingTimeout = "2", "6"
 
-// With this option, a metadata server never evicts an unresponsive client once any OSD has been slow, so other clients wait
-// forever (Ceph's bug 64685). It is on by default in Ceph 16.2.15. Older versions lack it, so setting it needs --force.
+// deferEvictionOption stops a metadata server from evicting unresponsive clients while any OSD counts as laggy, so other
+// clients can wait indefinitely (Ceph's bug 64685). It is on by default in Ceph 16.2.15. Setting it needs --force on
+// versions that lack it.
 const deferEvictionOption = "defer_client_eviction_on_laggy_osds"
 
 // CreatePools creates a pool for RBD and a file system unless they exist. It needs no OSDs.
