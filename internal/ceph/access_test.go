@@ -117,6 +117,27 @@ func testEvictionIgnoresSlowOSDs(t *testing.T, c *cephtest.Cluster) {
 	}
 }
 
+// testEvictionWarnings goes from the settings of an external cluster to those of Tripod by the commands in the warnings.
+func testEvictionWarnings(t *testing.T, c *cephtest.Cluster) {
+	warnings := func(usesFileSystem bool, want int) []string {
+		t.Helper()
+		got, err := c.Admin.EvictionWarnings(t.Context(), usesFileSystem)
+		if err != nil || len(got) != want {
+			t.Fatalf("got the warnings %q and error %v, want %d warnings", got, err, want)
+		}
+		return got
+	}
+	warnings(true, 0)
+	c.Run(t, "ceph", "config", "rm", "mon", "mon_osd_blocklist_default_expire")
+	c.Run(t, "ceph", "config", "set", "mds", "defer_client_eviction_on_laggy_osds", "true")
+	warnings(false, 1)
+	for _, w := range warnings(true, 2) {
+		fix := strings.Fields(strings.Split(w, "`")[1])
+		c.Run(t, fix[0], fix[1:]...)
+	}
+	warnings(true, 0)
+}
+
 func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
 	ctx, a, blocks := t.Context(), attachment("registering", "a"), lastingBlocks(t, c)
 	must(t, c.BlockPool.Create(ctx, a.Volume, mib, nil))

@@ -16,10 +16,6 @@ const recordPrefix = "tripod/clients/"
 // blocklistDuration replaces Ceph's default of an hour, because a host can stay frozen for any length of time.
 const blocklistDuration = 10 * 365 * 24 * time.Hour
 
-// evictionDuration is how long a client that Ceph evicts stays blocked, in a cluster that Tripod has set up. Ceph's default
-// of an hour would let a frozen host write again before RenewBlocks can replace the entry.
-const evictionDuration = 30 * 24 * time.Hour
-
 const blocklistTimeLayout = "2006-01-02T15:04:05.999999-0700"
 
 // sessionExpiry is longer than a metadata server keeps the session of a silent client.

@@ -37,6 +37,7 @@ func TestCluster(t *testing.T) {
 	t.Run("RevokeDuringRegisterIsNoticed", func(t *testing.T) { testRevokeDuringRegister(t, c) })
 	t.Run("EvictionLasts", func(t *testing.T) { testEvictionLasts(t, c) })
 	t.Run("EvictionIgnoresSlowOSDs", func(t *testing.T) { testEvictionIgnoresSlowOSDs(t, c) })
+	t.Run("EvictionWarningsNameTheirFixes", func(t *testing.T) { testEvictionWarnings(t, c) })
 	t.Run("ReleaseDuringRevokeLeavesNoEntry", func(t *testing.T) { testReleaseDuringRevoke(t, c) })
 	t.Run("CopyOfADeletedSnapshotFails", func(t *testing.T) { testSnapshotDeletedDuringCopy(t, c) })
 	t.Run("InterruptedRemovalIsFinished", func(t *testing.T) { testInterruptedRemoval(t, c) })

@@ -60,11 +60,6 @@ const readLeaseRatio = "0.4"
 // 30 s, a standby metadata server would learn of its new rank long after fencing. These are in seconds.
 const monitorPingInterval, monitorPingTimeout = "2", "6"
 
-// deferEvictionOption stops a metadata server from evicting unresponsive clients while any OSD counts as laggy, so other
-// clients can wait indefinitely (Ceph's bug 64685). It is on by default in Ceph 16.2.15. Setting it needs --force on
-// versions that lack it.
-const deferEvictionOption = "defer_client_eviction_on_laggy_osds"
-
 // CreatePools creates a pool for RBD and a file system unless they exist. It needs no OSDs.
 func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) error {
 	existing, err := query[[]struct{ Name string }](ctx, c, "ceph", "fs", "ls")
@@ -74,8 +69,8 @@ func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) e
 	metadata, data := fileSystem+".meta", fileSystem+".data"
 	commands := [][]string{
 		{"config", "set", "mon", "auth_allow_insecure_global_id_reclaim", "false"},
-		{"config", "set", "mon", "mon_osd_blocklist_default_expire", strconv.Itoa(int(evictionDuration.Seconds()))},
-		{"config", "set", "mds", deferEvictionOption, "false", "--force"},
+		lengthenEvictions,
+		slices.Concat(evictAtOnce, []string{"--force"}),
 		{"config", "set", "osd", "osd_pool_default_read_lease_ratio", readLeaseRatio},
 		{"config", "set", "global", "mon_client_ping_interval", monitorPingInterval},
 		{"config", "set", "global", "mon_client_ping_timeout", monitorPingTimeout},

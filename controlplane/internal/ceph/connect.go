@@ -73,6 +73,7 @@ func (m *Manager) connect(ctx context.Context, request cephapi.ConnectRequest, r
 	if err != nil {
 		return err
 	}
+	reportEvictionWarnings(ctx, c, report)
 	var replaced []string
 	if old.FSID != "" && (old.FSID != c.FSID || old.BlockPool != c.BlockPool) {
 		replaced = append(replaced, cephapi.Replicated)
@@ -92,6 +93,19 @@ func (m *Manager) connect(ctx context.Context, request cephapi.ConnectRequest, r
 	}
 	m.installClients(ctx, report)
 	return m.ensureClasses(ctx, c)
+}
+
+// reportEvictionWarnings changes no setting, because other clients may use the same Ceph cluster.
+func reportEvictionWarnings(ctx context.Context, c connection, report progress) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	warnings, err := c.client().EvictionWarnings(ctx, c.FileSystem != "")
+	if err != nil {
+		warnings = append(warnings, err.Error())
+	}
+	for _, w := range warnings {
+		report("warning: " + w)
+	}
 }
 
 // probe checks a request against Ceph, and returns the connection and the owner to store.

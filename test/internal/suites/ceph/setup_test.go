@@ -94,7 +94,10 @@ func testReconnect(t *testing.T) {
 	connect := "controld storage connect --keyring /root/keyring --pool replicated " + bed.Host(2).Addr()
 	operator.ExpectFailure(t, connect+" --file-system other", "there is no file system")
 	operator.ExpectFailure(t, connect, "delete the PVCs and PVs")
-	operator.Run(t, connect+" --file-system shared")
+	operator.Run(t, "ceph config rm mon mon_osd_blocklist_default_expire")
+	const fix = "ceph config set mon mon_osd_blocklist_default_expire 2592000"
+	operator.Run(t, connect+" --file-system shared", "for only 60 minutes", fix)
+	operator.Run(t, fix)
 	w.check(t, bed.Host(2))
 	w.remove(t)
 	remove(t, "statefulset/db", "pvc/db")
