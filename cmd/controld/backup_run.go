@@ -101,7 +101,7 @@ func backupCancelCommand() *cobra.Command {
 	c := cli.Changing(&cobra.Command{
 		Use:   "cancel",
 		Short: "Stop the running backup or verification",
-		Long: `Stop the running backup or verification, and withdraw the pending repetition of
+		Long: `Stop the running backup or verification. If none runs, withdraw the repetition of
 an interrupted or partial backup. Existing sets are not affected.
 
 With --restores, stop the restores of volumes instead. Their PVCs stay Pending

@@ -64,13 +64,19 @@ type work func(context.Context, sitebackup.Run, *progress) (problems []string, e
 // start stores a run and executes it in the background. An error of prepare refuses a manual run. A scheduled run is
 // stored as failed instead, so that the status reports it.
 func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled bool, prepare func(session) (id string, w work, err error)) (run sitebackup.Run, err error) {
-	s, failure := c.open(ctx, sitebackup.ReadWrite)
-	if failure != nil && !scheduled {
-		return run, failure
+	var s session
+	var failure error
+	if !scheduled {
+		if s, err = c.open(ctx, sitebackup.ReadWrite); err != nil {
+			return run, err
+		}
 	}
 	t, err := c.tasks.acquire(ctx, kind.Rule().Title)
 	if err != nil {
 		return run, err
+	}
+	if scheduled { // As part of the task, this can be cancelled.
+		s, failure = c.open(t.ctx, sitebackup.ReadWrite)
 	}
 	var id string
 	var w work
@@ -127,15 +133,26 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 	}
 }
 
-// cancel ends the running task, and withdraws the repetition of an interrupted or partial backup.
+// cancel ends the running task. Unless that is a verification or a deletion, it also withdraws the repetition of a backup.
 func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) error {
-	if t := c.tasks.running(); t != nil {
-		t.cancel(errCancelled)
-		if err := t.wait(ctx); err != nil {
+	for {
+		if t := c.tasks.running(); t != nil {
+			t.cancel(errCancelled)
+			if err := t.wait(ctx); err != nil || t.title != operation.Backup.Rule().Title {
+				return err
+			}
+		}
+		idle := false
+		err := c.tasks.ifIdle(func() error {
+			idle = true
+			ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+			defer cancel()
+			return c.runs.withdrawRepetition(ctx)
+		})
+		if idle {
 			return err
 		}
 	}
-	return c.runs.update(ctx, func(s *sitebackup.State) { s.BackupInterruptions, s.BackupRetry = 0, time.Time{} })
 }
 
 func (c *coordinator) list(ctx context.Context) (sitebackup.SetList, error) {

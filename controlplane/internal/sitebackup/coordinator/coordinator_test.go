@@ -154,12 +154,39 @@ func TestRuns_InterruptedBackupIsRepeatedWithBackoff(t *testing.T) {
 }
 
 func TestCancel_WithdrawsAPendingRepetition(t *testing.T) {
+	for _, scheduled := range []bool{false, true} {
+		for _, noticedByLeader := range []bool{false, true} {
+			f, ctx, plan := newFixture(t), t.Context(), schedule{}
+			if scheduled { // The interval began an hour ago.
+				plan = schedule{backupInterval: 24 * time.Hour, timeOfDay: time.Duration(time.Now().Add(-time.Hour).UnixNano()) % (24 * time.Hour)}
+			}
+			must(t, f.runs.update(ctx, func(s *sitebackup.State) { plan.start(s, time.Now().Add(-2*time.Hour)) }))
+			_, err := f.runs.Begin(ctx, operation.Backup, "interrupted", scheduled)
+			must(t, err)
+			if noticedByLeader {
+				must(t, f.runs.failUnfinished(ctx))
+			}
+			must(t, errors.Join(f.cancel(ctx, hostapi.None{}), f.runs.failUnfinished(ctx)))
+			s, _, err := f.runs.state()
+			must(t, err)
+			wantEqual(t, "phase", s.Backup.Phase, sitebackup.PhaseCancelled)
+			wantEqual(t, "due", plan.backupDue(s, s.Backup.Finished.Add(maxRetryDelay)), false)
+			wantEqual(t, "due on the next day", plan.backupDue(s, s.Backup.Finished.Add(24*time.Hour)), scheduled)
+		}
+	}
+}
+
+func TestCancel_OfAVerificationKeepsThePendingRepetition(t *testing.T) {
 	f, ctx := newFixture(t), t.Context()
 	_, err := f.runs.Begin(ctx, operation.Backup, "interrupted", false)
-	must(t, errors.Join(err, f.runs.failUnfinished(ctx), f.cancel(ctx, hostapi.None{})))
+	must(t, errors.Join(err, f.runs.failUnfinished(ctx)))
+	verification, err := f.tasks.acquire(ctx, operation.BackupVerify.Rule().Title)
+	must(t, err)
+	context.AfterFunc(verification.ctx, func() { verification.finish(errCancelled) })
+	must(t, f.cancel(ctx, hostapi.None{}))
 	s, _, err := f.runs.state()
 	must(t, err)
-	wantEqual(t, "due", schedule{}.backupDue(s, s.Backup.Finished.Add(maxRetryDelay)), false)
+	wantEqual(t, "due", schedule{}.backupDue(s, s.Backup.Finished.Add(maxRetryDelay)), true)
 }
 
 func TestDelete_KeepsDataThatMayBeNeeded(t *testing.T) {

@@ -109,6 +109,22 @@ func (r Runs) failUnfinished(ctx context.Context) error {
 	})
 }
 
+// withdrawRepetition keeps the leader from repeating an interrupted or partial backup. The leader calls it while it has no task.
+func (r Runs) withdrawRepetition(ctx context.Context) error {
+	if err := r.failUnfinished(ctx); err != nil { // A new leader may not have done that yet.
+		return err
+	}
+	return r.update(ctx, func(s *sitebackup.State) {
+		if s.BackupInterruptions > 0 {
+			run := *s.Backup
+			run.Phase, run.Error = sitebackup.PhaseCancelled, ""
+			s.Backup = &run
+			advanceSchedule(s, operation.Backup, run)
+		}
+		s.BackupInterruptions, s.BackupRetry = 0, time.Time{}
+	})
+}
+
 func finished(run sitebackup.Run, problems []string, err error) sitebackup.Run {
 	const maxProblems = 50
 	run.Phase, run.Finished, run.Progress.SecondsLeft = sitebackup.PhaseSucceeded, time.Now().UTC(), 0
