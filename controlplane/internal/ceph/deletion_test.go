@@ -53,18 +53,22 @@ func TestDeleteSnapshot_DoesNotWaitForCephInTheBackground(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	calls := fakeCephProgram(t, `
-*"dump tripod/snapshots/"*) printf %s '{"tripod/snapshots/s": "{\"pool\": \"replicated\", \"volume\": \"v\"}"}';;
+	for _, pool := range []string{cephapi.Replicated, cephapi.Shared} {
+		t.Run(pool, func(t *testing.T) {
+			calls := fakeCephProgram(t, `
+*"dump tripod/snapshots/"*) printf %s '{"tripod/snapshots/s": "{\"pool\": \"`+pool+`\", \"volume\": \"v\"}"}';;
 *) exec `+sleep+` infinity;;`)
-	if err := os.Symlink("ceph", filepath.Join(os.Getenv("PATH"), "rbd")); err != nil {
-		t.Fatal(err)
-	}
-	p := newConnectedManager(t, connection{BlockPool: cephapi.Replicated}).Provisioner
-	p.deleteCallTimeout = time.Second
-	defer p.stop()
-	err = p.Call(t.Context(), "DeleteSnapshot", &csi.DeleteSnapshotRequest{SnapshotId: "replicated/s"}, &csi.DeleteSnapshotResponse{})
-	wantText(t, "while Ceph is unavailable", errorText(err), "did not finish in time")
-	if len(p.changes) > 0 || strings.Contains(calls(), "snap rm") {
-		t.Fatalf("got %d changes in progress and these calls, want the deletion to have ended without effect:\n%s", len(p.changes), calls())
+			if err := os.Symlink("ceph", filepath.Join(os.Getenv("PATH"), "rbd")); err != nil {
+				t.Fatal(err)
+			}
+			p := newConnectedManager(t, connection{BlockPool: cephapi.Replicated, FileSystem: cephapi.Shared}).Provisioner
+			p.deleteCallTimeout = time.Second
+			defer p.stop()
+			err := p.Call(t.Context(), "DeleteSnapshot", &csi.DeleteSnapshotRequest{SnapshotId: pool + "/s"}, &csi.DeleteSnapshotResponse{})
+			wantText(t, "while Ceph is unavailable", errorText(err), "did not finish in time")
+			if len(p.changes) > 0 || strings.Contains(calls(), " rm ") {
+				t.Fatalf("got %d changes in progress and these calls, want the deletion to have ended without effect:\n%s", len(p.changes), calls())
+			}
+		})
 	}
 }
