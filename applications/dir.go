@@ -41,8 +41,11 @@ type entry struct {
 // possibleRename is the fileMetadataHash that an entry had if some ignored files were manifests. file is one of them.
 type possibleRename struct{ file, earlierHash string }
 
-// maxPossibleRenames allows every combination of eight files.
-const maxPossibleRenames = 1<<8 - 1
+const (
+	// maxCombinedRenames allows every combination of eight files. A further file counts alone, and with all before it.
+	maxCombinedRenames = 1<<8 - 1
+	maxPossibleRenames = 1 << 11
+)
 
 // manifestWithSuffix matches a manifest's path to which a rename has appended something, such as .bak or -disabled.
 var manifestWithSuffix = regexp.MustCompile(`(?i)^(.*\.(?:ya?ml|json))[^/]+$`)
@@ -155,10 +158,18 @@ func extendHash(hash, path string, fi fs.FileInfo) string {
 // addIgnoredFile notes a file such as db.yaml.bak if there is no db.yaml.
 func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
 	original := manifestWithSuffix.ReplaceAllString(path, "$1")
-	if !isManifest(original) || slices.Contains(e.files, original) || len(e.possibleRenames) >= maxPossibleRenames {
+	if !isManifest(original) || slices.Contains(e.files, original) {
 		return
 	}
-	for _, r := range append(slices.Clone(e.possibleRenames), possibleRename{earlierHash: e.fileMetadataHash}) {
+	combinedWith := []possibleRename{{earlierHash: e.fileMetadataHash}}
+	if len(e.possibleRenames) < maxCombinedRenames {
+		combinedWith = append(combinedWith, e.possibleRenames...)
+	} else if len(e.possibleRenames) < maxPossibleRenames {
+		combinedWith = append(combinedWith, e.possibleRenames[len(e.possibleRenames)-1]) // All such files were renamed.
+	} else {
+		return
+	}
+	for _, r := range combinedWith {
 		e.possibleRenames = append(e.possibleRenames, possibleRename{path, extendHash(r.earlierHash, original, fi)})
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -278,6 +280,30 @@ func TestDirectory_EarlierBackupDoesNotPreventRemoval(t *testing.T) {
 		c.uninstall("shop.yaml")
 		c.wantHistory("+ConfigMap/a -ConfigMap/a")
 	})
+}
+
+func TestDirectory_ManyIgnoredFilesDoNotHideARename(t *testing.T) {
+	for _, renamed := range [][]string{{"z"}, strings.Split("abcdefghijkz", "")} {
+		withTestCluster(t, func(c *testCluster) {
+			must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
+			c.writeManifestFile("shop/kept.yaml", configMap("kept", ""))
+			for _, name := range strings.Split("abcdefghijkz", "") {
+				extension := ".jsonnet"
+				if slices.Contains(renamed, name) {
+					extension = ".yaml"
+				}
+				c.writeManifestFile("shop/"+name+extension, configMap(name, ""))
+			}
+			c.syncDirectory()
+			c.takeHistory()
+			for _, name := range renamed {
+				must(c.T, os.Rename(c.manifestPath("shop/"+name+".yaml"), c.manifestPath("shop/"+name+".yaml.off")))
+			}
+			c.syncDirectory()
+			c.wantHistory("")
+			c.wantState("shop", Broken, "ignored name")
+		})
+	}
 }
 
 func TestDirectory_RenameInSubdirectoryPrunesNothing(t *testing.T) {
