@@ -417,6 +417,7 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 	if s.Failure == nil && next.Runs() && !next.Held {
 		if lock, err = k.prepareLock(ctx, p, next, s, values); err != nil {
 			next.Held, waits = true, []string{err.Error()}
+			next = next.noteWithdrawnTask(p)
 			if p.Held && next.Then == "pause" {
 				next = next.applyPendingCommand()
 			}

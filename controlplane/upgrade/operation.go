@@ -3,7 +3,6 @@ package upgrade
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -27,10 +26,10 @@ func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
 	if p.Runs() {
 		s.State, s.Cancel, s.Steps = operation.Running, "controld upgrade pause; controld upgrade cancel", []string{p.hostStep()}
 	}
-	// A timeout stops the plan, but not apt on the host. By then, the disruption lock has expired.
-	if h, _ := p.Current(); p.mayStopPeerOn(h) && slices.Contains(p.Stopped, timeoutMessage(p.Stage)) {
+	// A timeout or a pause stops the plan and ends its disruption lock, but does not stop apt on the host.
+	if h, _ := p.Current(); !p.Runs() && p.mayStopPeerOn(h) && p.Unreported != "" {
 		var r upkeep.Report
-		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.taskID() {
+		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.Unreported {
 			s.MayRestart = k.namesOf(h)
 		}
 	}

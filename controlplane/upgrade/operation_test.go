@@ -105,8 +105,18 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 	nodeOnA := Host{Role: Node, Name: "worker"}
 	timedOutAsNode, _ := Next(Plan{ID: "id", Request: Request{System: true}, Stage: Install, Hosts: []Host{nodeOnA}},
 		Observation{Reports: map[string]upkeep.Report{nodeOnA.String(): {}}, Waited: time.Hour})
-	paused := installing
-	paused.Stopped = []string{pausedReason}
+	obstacle := Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Peers: []string{"peer b is not ready"}}
+	pauseDuringObstacle := func(p Plan) Plan {
+		p, err := Command(p, "pause")
+		must(t, err)
+		if p, _ = Next(p, obstacle); !p.Paused() {
+			t.Fatalf("got %+v, want a paused plan", p)
+		}
+		return p
+	}
+	withdrawn, _ := Next(installing, obstacle)
+	withheld := installing
+	withheld.Held = true
 	for name, tc := range map[string]struct {
 		plan           Plan
 		reported, peer string
@@ -118,7 +128,9 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 		"the same peer stops":       {plan: timedOut, peer: "a"},
 		"the task has ended":        {plan: timedOut, peer: "b", reported: timedOut.taskID()},
 		"the upgrade is cancelled":  {plan: cancelled, peer: "b"},
-		"the upgrade is paused":     {plan: paused, peer: "b"},
+		"paused before the task":    {plan: pauseDuringObstacle(withheld), peer: "b"},
+		"paused during the task":    {plan: pauseDuringObstacle(installing), peer: "b", wantRefusal: true},
+		"paused after a withdrawal": {plan: pauseDuringObstacle(withdrawn), peer: "b", wantRefusal: true},
 	} {
 		must(t, k.Records.Write(t.Context(), map[string]any{planKey: tc.plan.storedPlan()}))
 		must(t, k.StoreReport(t.Context(), a, upkeep.Report{Order: tc.reported}))

@@ -85,6 +85,8 @@ type Plan struct {
 	Try int `json:"try,omitempty"`
 	// Held withholds the install or reboot task until nothing keeps the host running and the plan has the disruption lock.
 	Held bool `json:"held,omitempty"`
+	// Unreported is the ID of a task that was withdrawn before its host reported it, so the host may still be running it.
+	Unreported string `json:"unreported,omitempty"`
 	// Stopped lists the reasons why the plan needs an operator before it can continue.
 	Stopped []string `json:"stopped,omitempty"`
 	// Then is a pending command, "pause" or "back". It takes effect once the current host is in a safe state.
@@ -239,6 +241,10 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 	}
 	h, _ := p.Current()
 	r, isMember := s.Reports[h.String()]
+	previous, reported := p, r.Order == p.taskID()
+	if reported {
+		p.Unreported = ""
+	}
 	switch {
 	case s.Failure != nil:
 		waits = []string{s.Failure.Error()}
@@ -261,7 +267,7 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 		if waits = slices.Concat(waits, cephSettleWaits(s)); len(waits) == 0 && (p.Back || s.Well >= minHealthyTime) {
 			p = p.advanceToHost(p.At + 1)
 		}
-	case r.Order != p.taskID():
+	case !reported:
 		if waits = p.stopObstacles(s); len(waits) == 0 {
 			waits = []string{noReportMessage(h)}
 		} else if p.Then == "pause" {
@@ -287,7 +293,18 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 	if p.Stopped != nil && p.Then != "" {
 		p = p.applyPendingCommand()
 	}
+	if !reported {
+		p = p.noteWithdrawnTask(previous)
+	}
 	return p, waits
+}
+
+// noteWithdrawnTask sets Unreported if p no longer offers the install or reboot task that the previous plan offered.
+func (p Plan) noteWithdrawnTask(previous Plan) Plan {
+	if previous.stageIsDisruptive() && !previous.Held && p.taskID() == previous.taskID() && (p.Held || !p.Runs()) {
+		p.Unreported = p.taskID()
+	}
+	return p
 }
 
 func timeoutMessage(s Stage) string {
@@ -348,7 +365,7 @@ func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
 
 // advanceToHost moves on to the host at the given index, and then applies any pending command.
 func (p Plan) advanceToHost(at int) Plan {
-	switch p.At, p.Try, p.Held = at, 0, false; {
+	switch p.At, p.Try, p.Held, p.Unreported = at, 0, false, ""; {
 	case at >= len(p.Hosts):
 		p.Stage = Done
 	case p.Drain && p.Hosts[at].Role == Node, p.Then == "back": // in the Drain stage a rollback treats the host as unchanged
