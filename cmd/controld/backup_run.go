@@ -111,10 +111,16 @@ until you repeat the restore or delete them.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if !restores {
-				if err := hostapi.Do(c.Context(), admin, sitebackup.CancelRoute, hostapi.None{}); err != nil {
+				result, err := hostapi.Call(c.Context(), admin, sitebackup.CancelRoute, hostapi.None{})
+				switch {
+				case err != nil:
 					return err
+				case result.Stopped != "":
+					return cli.Print(c, result, cli.Text("Cancelled %s.\n", result.Stopped))
+				case result.RepetitionWithdrawn:
+					return cli.Print(c, result, cli.Text("The last backup will not be repeated.\n"))
 				}
-				return cli.Print(c, nil, cli.Text("No backup or verification is running now.\n"))
+				return cli.Print(c, result, cli.Text("No backup or verification is running.\n"))
 			}
 			claims, err := hostapi.Call(c.Context(), admin, sitebackup.CancelRestoresRoute, hostapi.None{})
 			if err != nil {

@@ -16,7 +16,7 @@ var (
 	CreateRoute  = commandRoute[hostapi.None, Run]("POST", "create", "Started a backup")
 	VerifyRoute  = commandRoute[SetRequest, Run]("POST", "verify", "Started a verification of the backups")
 	DeleteRoute  = commandRoute[SetRequest, hostapi.None]("POST", "delete", "Deleted a backup set")
-	CancelRoute  = commandRoute[hostapi.None, hostapi.None]("POST", "cancel", "Cancelled a backup or verification")
+	CancelRoute  = commandRoute[hostapi.None, CancelResult]("POST", "cancel", "Cancelled a backup or verification")
 	ListRoute    = commandRoute[hostapi.None, SetList]("GET", "sets", hostapi.NotRecorded)
 	StatusRoute  = commandRoute[hostapi.None, Status]("GET", "status", hostapi.NotRecorded)
 	RestoreRoute = commandRoute[RestoreRequest, []Restore]("POST", "restore", "Started a restore of volumes")
@@ -56,6 +56,13 @@ type InitRequest struct {
 // SetRequest names a set. A verification without a set covers all sets.
 type SetRequest struct {
 	Set string `json:"set,omitempty"`
+}
+
+// CancelResult says what a cancellation has changed.
+type CancelResult struct {
+	// Stopped describes the task that was running, such as "a backup".
+	Stopped             string `json:"stopped,omitempty"`
+	RepetitionWithdrawn bool   `json:"repetitionWithdrawn,omitempty"`
 }
 
 // SetList lists the sets, newest first.

@@ -134,23 +134,25 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 }
 
 // cancel ends the running task. Unless that is a verification or a deletion, it also withdraws the repetition of a backup.
-func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) error {
+func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) (result sitebackup.CancelResult, _ error) {
 	for {
 		if t := c.tasks.running(); t != nil {
 			t.cancel(errCancelled)
+			result.Stopped = t.title
 			if err := t.wait(ctx); err != nil || t.title != operation.Backup.Rule().Title {
-				return err
+				return result, err
 			}
 		}
 		idle := false
-		err := c.tasks.ifIdle(func() error {
+		err := c.tasks.ifIdle(func() (err error) {
 			idle = true
 			ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 			defer cancel()
-			return c.runs.withdrawRepetition(ctx)
+			result.RepetitionWithdrawn, err = c.runs.withdrawRepetition(ctx)
+			return err
 		})
 		if idle {
-			return err
+			return result, err
 		}
 	}
 }

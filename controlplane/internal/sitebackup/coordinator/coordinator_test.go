@@ -72,7 +72,10 @@ func TestBackup_RecoversFromAFailedNodeAndADamagedPack(t *testing.T) {
 
 func TestBackup_StoppedRunLeavesNoSet(t *testing.T) {
 	for want, stop := range map[string]func(*fixture) error{
-		"cancelled": func(f *fixture) error { return f.cancel(f.t.Context(), hostapi.None{}) },
+		"cancelled": func(f *fixture) error {
+			_, err := f.cancel(f.t.Context(), hostapi.None{})
+			return err
+		},
 		"interrupted": func(f *fixture) error {
 			f.resign()
 			return f.runs.failUnfinished(f.t.Context())
@@ -166,7 +169,11 @@ func TestCancel_WithdrawsAPendingRepetition(t *testing.T) {
 			if noticedByLeader {
 				must(t, f.runs.failUnfinished(ctx))
 			}
-			must(t, errors.Join(f.cancel(ctx, hostapi.None{}), f.runs.failUnfinished(ctx)))
+			for _, wantWithdrawn := range []bool{true, false} {
+				result, err := f.cancel(ctx, hostapi.None{})
+				must(t, errors.Join(err, f.runs.failUnfinished(ctx)))
+				wantEqual(t, "result", result, sitebackup.CancelResult{RepetitionWithdrawn: wantWithdrawn})
+			}
 			s, _, err := f.runs.state()
 			must(t, err)
 			wantEqual(t, "phase", s.Backup.Phase, sitebackup.PhaseCancelled)
@@ -183,7 +190,9 @@ func TestCancel_OfAVerificationKeepsThePendingRepetition(t *testing.T) {
 	verification, err := f.tasks.acquire(ctx, operation.BackupVerify.Rule().Title)
 	must(t, err)
 	context.AfterFunc(verification.ctx, func() { verification.finish(errCancelled) })
-	must(t, f.cancel(ctx, hostapi.None{}))
+	result, err := f.cancel(ctx, hostapi.None{})
+	must(t, err)
+	wantEqual(t, "result", result, sitebackup.CancelResult{Stopped: "a verification of the backups"})
 	s, _, err := f.runs.state()
 	must(t, err)
 	wantEqual(t, "due", schedule{}.backupDue(s, s.Backup.Finished.Add(maxRetryDelay)), true)

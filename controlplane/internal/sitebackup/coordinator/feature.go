@@ -72,7 +72,7 @@ func routes(site Site, c *coordinator, r reporter) []hostapi.Handler {
 	return []hostapi.Handler{
 		hostapi.Handle(sitebackup.CreateRoute, feature.OnLeader(site.Peer, sitebackup.CreateRoute, requestTimeout, create)),
 		hostapi.Handle(sitebackup.VerifyRoute, feature.OnLeader(site.Peer, sitebackup.VerifyRoute, requestTimeout, verify)),
-		hostapi.Handle(sitebackup.CancelRoute, feature.OnLeader(site.Peer, sitebackup.CancelRoute, requestTimeout, hostapi.NoResponse(c.cancel))),
+		hostapi.Handle(sitebackup.CancelRoute, feature.OnLeader(site.Peer, sitebackup.CancelRoute, requestTimeout, c.cancel)),
 		hostapi.Handle(sitebackup.DeleteRoute, feature.OnLeader(site.Peer, sitebackup.DeleteRoute, deleteTimeout, hostapi.NoResponse(c.delete))),
 		hostapi.Handle(sitebackup.ListRoute, hostapi.NoRequest(c.list)),
 		hostapi.Handle(sitebackup.StatusRoute, func(context.Context, hostapi.None) (sitebackup.Status, error) { return r.status() }),

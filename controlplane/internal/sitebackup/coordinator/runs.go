@@ -110,11 +110,12 @@ func (r Runs) failUnfinished(ctx context.Context) error {
 }
 
 // withdrawRepetition keeps the leader from repeating an interrupted or partial backup. The leader calls it while it has no task.
-func (r Runs) withdrawRepetition(ctx context.Context) error {
+func (r Runs) withdrawRepetition(ctx context.Context) (wasPending bool, _ error) {
 	if err := r.failUnfinished(ctx); err != nil { // A new leader may not have done that yet.
-		return err
+		return false, err
 	}
-	return r.update(ctx, func(s *sitebackup.State) {
+	err := r.update(ctx, func(s *sitebackup.State) {
+		wasPending = s.BackupInterruptions > 0 || !s.BackupRetry.IsZero()
 		if s.BackupInterruptions > 0 {
 			run := *s.Backup
 			run.Phase, run.Error = sitebackup.PhaseCancelled, ""
@@ -123,6 +124,7 @@ func (r Runs) withdrawRepetition(ctx context.Context) error {
 		}
 		s.BackupInterruptions, s.BackupRetry = 0, time.Time{}
 	})
+	return wasPending, err
 }
 
 func finished(run sitebackup.Run, problems []string, err error) sitebackup.Run {

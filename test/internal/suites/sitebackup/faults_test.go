@@ -97,7 +97,7 @@ func (s site) killNodedDuringFreeze(t *testing.T, _ destination) {
 func (s site) cancelBackup(t *testing.T, _ destination) {
 	before, wait := s.setIDs(t), s.startSlowBackup(t)
 	s.Host(2).ExpectFailure(t, createCommand, "under way")
-	s.Host(3).Run(t, "controld backup cancel")
+	s.Host(3).Run(t, "controld backup cancel", "Cancelled a backup.")
 	expectExit(t, wait(), 1, "cancelled")
 	s.expectSets(t, before)
 	s.expectRecovery(t)
