@@ -34,7 +34,7 @@ func (s Status) BasicWarnings() []health.Warning {
 		w = append(w, health.Newf(health.PeerNotServing, s.Name, "this peer is not serving: waiting for %s", s.Waiting))
 	}
 	if s.Leader == "" && (s.Ready || len(s.Peers) > 0) { // A peer without members is still joining.
-		w = append(w, health.New(health.QuorumLost, "", "no leader is known, so writes are blocked: a quorum of the peers must be running and able to reach each other"))
+		w = append(w, health.New(health.QuorumLost, "", "no leader is known, so writes are blocked: a quorum of the peers must be running and able to reach each other; until then, what this peer reports about the cluster may be outdated"))
 	}
 	voters := 0
 	for _, p := range s.Peers {
