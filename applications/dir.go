@@ -179,7 +179,7 @@ func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
 func (e entry) checkNotRenamed(storedHash string) error {
 	for _, r := range e.possibleRenames {
 		if r.earlierHash == storedHash {
-			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or its objects are pruned when you remove it or change another manifest of the application", r.file)
+			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or its objects are pruned when you remove it or change or touch another manifest of the application", r.file)
 		}
 	}
 	return nil

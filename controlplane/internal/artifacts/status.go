@@ -28,8 +28,12 @@ func (s *Server) warnings(ctx context.Context) (warnings []health.Warning) {
 	all, _ := s.apps.Status(ctx) // API errors are reported elsewhere in the status
 	for _, a := range all {
 		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
+			host := ""
+			if a.State == applications.Broken { // The other peers do not know.
+				host = s.Identity.Name
+			}
 			// The package diagnostics/remote relies on this format to hide the error from API users.
-			warnings = append(warnings, health.Newf(health.ApplicationFailing, "", "application %s is %s (%s): see `controld applications`", a.Name, a.State, first).WithSubject(a.Name))
+			warnings = append(warnings, health.Newf(health.ApplicationFailing, host, "application %s is %s (%s): see `controld applications`", a.Name, a.State, first).WithSubject(a.Name))
 		}
 		for _, job := range a.FailedJobs {
 			warnings = append(warnings, health.Newf(health.ApplicationFailing, "", "Job %s of application %s has failed: see `controld applications`", job, a.Name).WithSubject(job))
