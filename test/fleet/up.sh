@@ -141,6 +141,8 @@ for i in $HOSTS; do
   "$fleet" in "$i" sh -euc 'knows=$(grep -c "^#evictionHard:" /etc/noded/noded.yaml || true)
     cat >/etc/noded/noded.yaml; [ "$knows" != 0 ] || sed -i "/^evictionHard:/d" /etc/noded/noded.yaml' <"$here/noded.yaml"
   [ -z "${FLEET_MODE-}" ] || at "$i" sh -c 'echo "proxy: {mode: $0}" >>/etc/noded/noded.yaml' "$FLEET_MODE"
+  # User namespaces need ID-mapped mounts, which the hosts' overlayfs lacks. containerd's directory is on a real disk.
+  [ "${FLEET_RUNTIME-}" != 2 ] || at "$i" sh -c 'echo "stateDir: /var/lib/containerd/noded" >>/etc/noded/noded.yaml'
   token=$(ask 1 controld token --role node -o token); where=$i
   at "$i" noded join "$token"
 done
