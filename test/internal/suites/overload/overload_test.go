@@ -21,7 +21,7 @@ import (
 var (
 	nodeCount = flag.Int("nodes", 0, "the number of simulated nodes; 0 skips the test")
 	phase     = flag.Duration("phase", 3*time.Minute, "the duration of each fault, at least 70s")
-	peerCPUs  = flag.Float64("peer-cpus", 0.04, "the CPUs of each starved peer")
+	peerCPUs  = flag.Float64("peer-cpus", 0.04, "the most CPUs that a starved peer gets")
 )
 
 const (
@@ -93,15 +93,33 @@ func (c *cluster) testRefusedWrites(t *testing.T) {
 	c.expectOnlyDeadNodesMarked(t)
 }
 
+// starvationCPUs returns half of what a peer normally uses, because a fixed share is enough for a peer on a fast machine.
+func (c *cluster) starvationCPUs(t *testing.T) float64 {
+	const period = 20 * time.Second
+	used := func() (sum time.Duration) {
+		for i := range c.plane.Peers() {
+			usage, err := c.plane.Usage(i)
+			must(t, err)
+			sum += usage.CPU
+		}
+		return sum / time.Duration(c.plane.Peers())
+	}
+	before := used()
+	<-time.After(period)
+	usual := (used() - before).Seconds() / period.Seconds()
+	t.Logf("a peer normally uses %.3f CPUs", usual)
+	return min(*peerCPUs, usual/2)
+}
+
 func (c *cluster) testStarvedPeers(t *testing.T) {
-	normal := c.writeLatency(t)
+	normal, cpus := c.writeLatency(t), c.starvationCPUs(t)
 	c.takeHandshakes()
 	ctx, cancel := context.WithTimeout(t.Context(), *phase)
 	defer cancel()
 	var throttles sync.WaitGroup
 	for i := range c.plane.Peers() {
 		throttles.Go(func() {
-			if err := c.plane.API(i).Throttle(ctx, *peerCPUs); err != nil {
+			if err := c.plane.API(i).Throttle(ctx, cpus); err != nil {
 				t.Errorf("peer %d: %v", i, err)
 			}
 		})
