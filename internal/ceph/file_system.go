@@ -181,7 +181,7 @@ func (f FileSystem) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	if err := cmp.Or(checkLocation(f.Name, s.Volume), s.check()); err != nil {
 		return err
 	}
-	// The manager finishes a command even after the caller has given up, so an outage must block a harmless one.
+	// The manager finishes a command even after the caller has given up. Listing first keeps an outage from queuing the removal.
 	err := f.Client.ceph(ctx, f.command("subvolume snapshot ls", s.Volume)...)
 	if err == nil {
 		err = f.Client.ceph(ctx, f.command("subvolume snapshot rm", s.Volume, s.Name)...)
