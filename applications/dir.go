@@ -33,22 +33,12 @@ type entry struct {
 	fileMetadataHash string
 	// fileModesAndOwners lists the files' modes and owners, so that fixing them triggers a new sync.
 	fileModesAndOwners string
-	// possibleRenames has an element for each combination of the ignored files that may have been manifests.
+	// ignoredFiles lists the files that may have been manifests, such as db.yaml.bak if there is no db.yaml.
+	ignoredFiles []string
+	// possibleRenames has an element for each combination of the first maxCombinedRenames ignored files.
 	possibleRenames []possibleRename
 	err             error
 }
-
-// possibleRename is the fileMetadataHash that an entry had if some ignored files were manifests. file is one of them.
-type possibleRename struct{ file, earlierHash string }
-
-const (
-	// maxCombinedRenames allows every combination of eight files. A further file counts alone, and with all before it.
-	maxCombinedRenames = 1<<8 - 1
-	maxPossibleRenames = 1 << 11
-)
-
-// manifestWithSuffix matches a manifest's path to which a rename has appended something, such as .bak or -disabled.
-var manifestWithSuffix = regexp.MustCompile(`(?i)^(.*\.(?:ya?ml|json))[^/]+$`)
 
 var manifestExtensions = []string{".yaml", ".yml", ".json"}
 
@@ -98,26 +88,6 @@ func scanDirectory(dir string) (map[string]entry, error) {
 	return all, nil
 }
 
-// wasRenamedToIgnored reports whether dir has an application's files, with the given metadata hash, under an ignored name
-// such as shop.yaml.bak. The backup of an earlier version has another hash.
-func wasRenamedToIgnored(dir, application, hash string) (bool, error) {
-	names, err := os.ReadDir(dir)
-	namePattern := regexp.MustCompile("(?i)" + regexp.QuoteMeta(application))
-	for _, n := range names {
-		path, stem := filepath.Join(dir, n.Name()), namePattern.FindString(n.Name())
-		if stem == "" || !isIgnored(path) {
-			continue
-		}
-		for _, extension := range append([]string{""}, manifestExtensions...) {
-			var e entry
-			if e.addPath(path, filepath.Join(dir, stem+extension), maxDirectoryDepth) == nil && e.fileMetadataHash == hash {
-				return true, nil
-			}
-		}
-	}
-	return false, err
-}
-
 // addPath adds the manifests at path, and hashes them as if they were at originalPath.
 func (e *entry) addPath(path, originalPath string, depth int) error {
 	fi, err := os.Stat(path)
@@ -153,36 +123,6 @@ func (e *entry) addPath(path, originalPath string, depth int) error {
 
 func extendHash(hash, path string, fi fs.FileInfo) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, hash, path, fi.Size(), " ", fi.ModTime().UnixNano())))
-}
-
-// addIgnoredFile notes a file such as db.yaml.bak if there is no db.yaml.
-func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
-	original := manifestWithSuffix.ReplaceAllString(path, "$1")
-	if !isManifest(original) || slices.Contains(e.files, original) {
-		return
-	}
-	combinedWith := []possibleRename{{earlierHash: e.fileMetadataHash}}
-	if len(e.possibleRenames) < maxCombinedRenames {
-		combinedWith = append(combinedWith, e.possibleRenames...)
-	} else if len(e.possibleRenames) < maxPossibleRenames {
-		combinedWith = append(combinedWith, e.possibleRenames[len(e.possibleRenames)-1]) // All such files were renamed.
-	} else {
-		return
-	}
-	for _, r := range combinedWith {
-		e.possibleRenames = append(e.possibleRenames, possibleRename{path, extendHash(r.earlierHash, original, fi)})
-	}
-}
-
-// checkNotRenamed fails if the only change since the entry had storedHash is that manifests got ignored names. The
-// backup of an earlier version gives another hash.
-func (e entry) checkNotRenamed(storedHash string) error {
-	for _, r := range e.possibleRenames {
-		if r.earlierHash == storedHash {
-			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or its objects are pruned when you remove it or change or touch another manifest of the application", r.file)
-		}
-	}
-	return nil
 }
 
 // checkReadable fails if one of the entry's files cannot be opened. A change of permissions does not change the stamp.
@@ -250,7 +190,7 @@ func (e entry) readManifests(warn func(string)) ([]byte, error) {
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].possibleRenames, entries[name].err)
+		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].ignoredFiles, entries[name].possibleRenames, entries[name].err)
 	}
 	return state
 }

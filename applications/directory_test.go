@@ -283,7 +283,7 @@ func TestDirectory_EarlierBackupDoesNotPreventRemoval(t *testing.T) {
 }
 
 func TestDirectory_ManyIgnoredFilesDoNotHideARename(t *testing.T) {
-	for _, renamed := range [][]string{{"z"}, strings.Split("abcdefghijkz", "")} {
+	for _, renamed := range [][]string{{"a"}, {"z"}, {"k", "z"}, {"a", "j", "z"}, strings.Split("abcdefghijkz", "")} {
 		withTestCluster(t, func(c *testCluster) {
 			must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
 			c.writeManifestFile("shop/kept.yaml", configMap("kept", ""))
@@ -304,6 +304,31 @@ func TestDirectory_ManyIgnoredFilesDoNotHideARename(t *testing.T) {
 			c.wantState("shop", Broken, "ignored name")
 		})
 	}
+}
+
+func TestDirectory_ManyIgnoredFilesDoNotPreventPruning(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
+		for _, name := range strings.Split("abcdefghijkl", "") {
+			c.writeManifestFile("shop/"+name+".yaml.j2", "name: {{ name }}")
+		}
+		for _, name := range []string{"w", "x", "z"} {
+			c.writeManifestFile("shop/"+name+".yaml", configMap(name, ""))
+		}
+		c.syncDirectory()
+		c.takeHistory()
+		c.uninstall("shop/x.yaml")
+		c.wantHistory("-ConfigMap/x")
+		must(c.T, os.Rename(c.manifestPath("shop/z.yaml"), c.manifestPath("shop/z.yaml.off")))
+		c.syncDirectory()
+		c.wantState("shop", Broken, "z.yaml.off has an ignored name")
+		before := fingerprint(scanDirectory(c.watcher.Dir))
+		c.uninstall("shop/z.yaml.off")
+		c.wantHistory("-ConfigMap/z")
+		if fingerprint(scanDirectory(c.watcher.Dir)) == before {
+			c.Error("got the same fingerprint after the renamed file was removed, want a change that starts a sync")
+		}
+	})
 }
 
 func TestDirectory_RenameInSubdirectoryPrunesNothing(t *testing.T) {

@@ -87,6 +87,9 @@ func (s *directorySync) readChanges() map[string][]byte {
 				}
 			})
 		}
+		if err == nil && r != nil {
+			err = e.checkPrunedObjectsAreGone(r.compressedManifests, manifests)
+		}
 		if err != nil {
 			s.errorsByApplication[name] = err.Error()
 			s.Log.Error("cannot read an application; it stays as it was", "application", name, "err", err)
