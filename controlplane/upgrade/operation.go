@@ -3,6 +3,7 @@ package upgrade
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -27,13 +28,21 @@ func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
 		s.State, s.Cancel, s.Steps = operation.Running, "controld upgrade pause; controld upgrade cancel", []string{p.hostStep()}
 	}
 	// A timeout or a pause stops the plan and ends its disruption lock, but does not stop apt on the host.
-	if h, _ := p.Current(); !p.Runs() && p.mayStopPeerOn(h) && p.Unreported != "" {
+	if h, _ := p.Current(); !p.Runs() && p.mayStopPeerOn(h) && p.unreportedTask() != "" {
 		var r upkeep.Report
-		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.Unreported {
+		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.unreportedTask() {
 			s.MayRestart = k.namesOf(h)
 		}
 	}
 	return []operation.Status{s}, nil
+}
+
+// unreportedTask returns Unreported. A leader of an earlier release does not set that field when a task times out.
+func (p Plan) unreportedTask() string {
+	if p.Unreported == "" && !p.Held && slices.Contains(p.Stopped, timeoutMessage(p.Stage)) {
+		return p.taskID()
+	}
+	return p.Unreported
 }
 
 // namesOf returns the name of a host and a node's addresses, because the peer on its host can have another name.

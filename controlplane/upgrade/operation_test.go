@@ -75,6 +75,25 @@ func TestRollback_TakesTurnsWithAnotherOperation(t *testing.T) {
 	must(t, k.Operations.Lock(t.Context(), restart))
 }
 
+func TestReconcile_RecordsATaskThatLostTheLock(t *testing.T) {
+	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
+	installing := Plan{ID: "id", Request: Request{System: true}, Stage: Install, Hosts: []Host{{Peer, "a", upkeep.Versions{"libc": "1"}}}}
+	restart := operations.Disruption{Kind: operation.Hardening, Peer: "b", How: operation.Restart, Step: "b"}
+	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{
+		operation.Upgrade: k.Unfinished,
+		operation.Hardening: func(context.Context) ([]operation.Status, error) {
+			return []operation.Status{{Kind: operation.Hardening, State: operation.Running, Steps: []string{restart.Step}}}, nil
+		},
+	}}
+	must(t, k.Operations.Lock(t.Context(), restart))
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: installing.storedPlan()}))
+	_, err := k.reconcileStep(t.Context(), &stageState{})
+	must(t, err)
+	if p, err := k.Plan(); err != nil || !p.Held || p.Unreported != installing.taskID() {
+		t.Errorf("got %+v and %v, want a held plan whose task is unreported", p, err)
+	}
+}
+
 // The disruption lock covers only peers, but a host with Ceph's daemons must not stop beside another one either.
 func TestResume_IsRefusedDuringAPowerOff(t *testing.T) {
 	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
@@ -117,12 +136,15 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 	withdrawn, _ := Next(installing, obstacle)
 	withheld := installing
 	withheld.Held = true
+	timedOutEarlier := installing
+	timedOutEarlier.Stopped = []string{`the stage "install" did not finish within 20m0s`}
 	for name, tc := range map[string]struct {
 		plan           Plan
 		reported, peer string
 		wantRefusal    bool
 	}{
 		"the task still runs":       {plan: timedOut, peer: "b", wantRefusal: true},
+		"an earlier release led":    {plan: timedOutEarlier, peer: "b", wantRefusal: true},
 		"a peer was unhealthy":      {plan: timedOutBesideObstacle, peer: "b", wantRefusal: true},
 		"the node has another name": {plan: timedOutAsNode, peer: "b", wantRefusal: true},
 		"the same peer stops":       {plan: timedOut, peer: "a"},
