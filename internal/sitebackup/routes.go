@@ -61,7 +61,9 @@ type SetRequest struct {
 // CancelResult says what a cancellation has changed.
 type CancelResult struct {
 	// Stopped describes the task that was running, such as "a backup".
-	Stopped             string `json:"stopped,omitempty"`
+	Stopped string `json:"stopped,omitempty"`
+	// Ended describes a task that was too far along to be cancelled, such as a backup whose set was written.
+	Ended               string `json:"ended,omitempty"`
 	RepetitionWithdrawn bool   `json:"repetitionWithdrawn,omitempty"`
 }
 

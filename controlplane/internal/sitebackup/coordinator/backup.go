@@ -38,7 +38,7 @@ type backupRun struct {
 func stagingDir(stateDir string) string { return filepath.Join(stateDir, "tmp", "backup-site") }
 
 func (c *coordinator) create(ctx context.Context, scheduled bool) (sitebackup.Run, error) {
-	return c.start(ctx, operation.Backup, scheduled, func(s session) (string, work, error) {
+	return c.start(ctx, operation.Backup, scheduled, func(ctx context.Context, s session) (string, work, error) {
 		sets, err := s.Sets(ctx)
 		if err != nil {
 			return "", nil, err

@@ -63,7 +63,7 @@ type work func(context.Context, sitebackup.Run, *progress) (problems []string, e
 
 // start stores a run and executes it in the background. An error of prepare refuses a manual run. A scheduled run is
 // stored as failed instead, so that the status reports it.
-func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled bool, prepare func(session) (id string, w work, err error)) (run sitebackup.Run, err error) {
+func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled bool, prepare func(context.Context, session) (id string, w work, err error)) (run sitebackup.Run, err error) {
 	var s session
 	var failure error
 	if !scheduled {
@@ -81,10 +81,14 @@ func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled 
 	var id string
 	var w work
 	if failure == nil {
-		id, w, failure = prepare(s)
+		preparing, stop := context.WithCancel(t.ctx)
+		defer stop()
+		defer context.AfterFunc(ctx, stop)()
+		id, w, failure = prepare(preparing, s)
 	}
 	if failure != nil {
 		if !scheduled {
+			failure = t.explain(failure)
 			t.finish(failure)
 			return run, failure
 		}
@@ -138,9 +142,16 @@ func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) (result siteba
 	for {
 		if t := c.tasks.running(); t != nil {
 			t.cancel(errCancelled)
-			result.Stopped = t.title
-			if err := t.wait(ctx); err != nil || t.title != operation.Backup.Rule().Title {
+			if err := t.wait(ctx); err != nil {
 				return result, err
+			}
+			if errors.Is(t.err, errCancelled) {
+				result.Stopped = t.title
+			} else {
+				result.Ended = t.title
+			}
+			if t.title != operation.Backup.Rule().Title {
+				return result, nil
 			}
 		}
 		idle := false

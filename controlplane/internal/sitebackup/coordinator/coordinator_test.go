@@ -198,6 +198,48 @@ func TestCancel_OfAVerificationKeepsThePendingRepetition(t *testing.T) {
 	wantEqual(t, "due", schedule{}.backupDue(s, s.Backup.Finished.Add(maxRetryDelay)), true)
 }
 
+func TestCancel_ReportsABackupThatSucceededAnyway(t *testing.T) {
+	f, ctx := newFixture(t), t.Context()
+	_, err := f.start(ctx, operation.Backup, false, func(context.Context, session) (string, work, error) {
+		return "a", func(ctx context.Context, _ sitebackup.Run, _ *progress) ([]string, error) {
+			<-ctx.Done()
+			return []string{retentionProblem + ctx.Err().Error()}, nil
+		}, nil
+	})
+	must(t, err)
+	result, err := f.cancel(ctx, hostapi.None{})
+	must(t, err)
+	wantEqual(t, "result", result, sitebackup.CancelResult{Ended: "a backup"})
+}
+
+func TestCancel_StopsAScheduledBackupWhoseDestinationHangs(t *testing.T) {
+	for _, step := range []string{"open", "list"} {
+		f, hanging := newFixture(t), make(chan struct{})
+		hangIn := func(ctx context.Context, name string) error {
+			if name == step {
+				close(hanging)
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		}
+		f.open = func(ctx context.Context, _ sitebackup.Access) (session, error) { return session{}, hangIn(ctx, "open") }
+		started := make(chan error, 1)
+		go func() {
+			_, err := f.start(t.Context(), operation.Backup, true, func(ctx context.Context, _ session) (string, work, error) {
+				return "", nil, hangIn(ctx, "list")
+			})
+			started <- err
+		}()
+		<-hanging
+		result, err := f.cancel(t.Context(), hostapi.None{})
+		must(t, errors.Join(err, <-started))
+		wantEqual(t, step+": stopped", result.Stopped, "a backup")
+		s, _, err := f.runs.state()
+		must(t, err)
+		wantEqual(t, step+": phase", s.Backup.Phase, sitebackup.PhaseCancelled)
+	}
+}
+
 func TestDelete_KeepsDataThatMayBeNeeded(t *testing.T) {
 	f, ctx, request := newFixture(t), t.Context(), sitebackup.SetRequest{Set: "a"}
 	must(t, f.WriteSet(ctx, sitebackup.Set{ID: "a"}))

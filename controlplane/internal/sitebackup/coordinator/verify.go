@@ -21,7 +21,7 @@ import (
 
 // verify starts to read back one set, or all sets if id is empty.
 func (c *coordinator) verify(ctx context.Context, id string, scheduled bool) (sitebackup.Run, error) {
-	return c.start(ctx, operation.BackupVerify, scheduled, func(s session) (string, work, error) {
+	return c.start(ctx, operation.BackupVerify, scheduled, func(ctx context.Context, s session) (string, work, error) {
 		all, err := s.Sets(ctx)
 		selected := all
 		switch {
