@@ -26,11 +26,16 @@ func (s *Server) warnings(ctx context.Context) (warnings []health.Warning) {
 		return warnings
 	}
 	all, _ := s.apps.Status(ctx) // API errors are reported elsewhere in the status
+	return append(warnings, applicationWarnings(s.Identity.Name, all)...)
+}
+
+// applicationWarnings returns the warnings for the applications as a peer sees them.
+func applicationWarnings(peerName string, all []applications.Status) (warnings []health.Warning) {
 	for _, a := range all {
 		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
 			host := ""
 			if a.State == applications.Broken { // The other peers do not know.
-				host = s.Identity.Name
+				host = peerName
 			}
 			// The package diagnostics/remote relies on this format to hide the error from API users.
 			warnings = append(warnings, health.Newf(health.ApplicationFailing, host, "application %s is %s (%s): see `controld applications`", a.Name, a.State, first).WithSubject(a.Name))
