@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -103,8 +104,8 @@ func (b *Testbed) AwaitNoWarnings(t testing.TB) {
 	})
 }
 
-// AwaitFencingState waits until all nodes are ready and in a state, as host 1 sees them. An armed node must have every
-// other peer as a witness. guests names the nodes that are not hosts of the testbed. It returns the lease IDs by node name.
+// AwaitFencingState waits until all nodes are ready and in a state, as host 1 sees them. An armed node must have all
+// its witnesses. guests names the workers that are not hosts of the testbed. It returns the lease IDs by node name.
 func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState, guests ...string) map[string]string {
 	t.Helper()
 	leases := map[string]string{}
@@ -117,9 +118,10 @@ func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState, guests
 			return fmt.Errorf("got %+v, want %d nodes", status, nodes)
 		}
 		for _, node := range status.Nodes {
-			witnesses := b.spec.Peers
+			workers := b.spec.Workers + len(guests)
+			witnesses := wantedWitnesses(b.spec.Peers, workers-1)
 			if h, isHost := b.HostNamed(node.Name); isHost && h.Number <= b.spec.Peers {
-				witnesses--
+				witnesses = wantedWitnesses(b.spec.Peers-1, workers)
 			}
 			lacksWitness := want == peer.FencingArmed && (node.WitnessesChanging || len(node.Witnesses) != witnesses)
 			if node.State != want || !node.Ready || lacksWitness {
@@ -130,4 +132,12 @@ func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState, guests
 		return nil
 	})
 	return leases
+}
+
+// wantedWitnesses returns the number of a node's witnesses. If there are other workers, they are at least half of them.
+func wantedWitnesses(otherPeers, otherWorkers int) int {
+	if otherWorkers > 0 {
+		otherPeers = min(otherPeers, otherWorkers)
+	}
+	return min(otherPeers+otherWorkers, fencing.MaxWitnesses)
 }
