@@ -31,7 +31,7 @@ spec:
             echo 'CREATE TABLE client_rows (id bigint PRIMARY KEY)' | postgres --single -F -D /tmp/new postgres
             rm -r /tmp/new/base/1 /tmp/new/base/4 # the template databases
             cp -r /tmp/new /volume/
-            sync /volume/new /volume/new/*/*
+            sync /volume/new /volume/new/* /volume/new/*/* /volume/new/*/*/*
             mv /volume/new $PGDATA
           fi
           # Each instance writes its own log, also when no client reaches it. The test compares it with the next instance's copy.
