@@ -35,6 +35,8 @@ type entry struct {
 	fileModesAndOwners string
 	// ignoredFiles lists the files that may have been manifests, such as db.yaml.bak if there is no db.yaml.
 	ignoredFiles []string
+	// ignoredFilesHash is like fileMetadataHash, so that a change of those files triggers a new sync.
+	ignoredFilesHash string
 	// possibleRenames has an element for each combination of the first maxCombinedRenames ignored files.
 	possibleRenames []possibleRename
 	err             error
@@ -190,7 +192,7 @@ func (e entry) readManifests(warn func(string)) ([]byte, error) {
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].ignoredFiles, entries[name].possibleRenames, entries[name].err)
+		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].ignoredFilesHash, entries[name].err)
 	}
 	return state
 }

@@ -331,6 +331,22 @@ func TestDirectory_ManyIgnoredFilesDoNotPreventPruning(t *testing.T) {
 	})
 }
 
+func TestDirectory_IgnoredFilesPastTheSizeLimitPruneNothing(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
+		for _, name := range strings.Split("abcdefghi", "") {
+			c.writeManifestFile("shop/"+name+".json.1", "{")
+		}
+		c.writeManifestFile("shop/x.yaml", configMap("x", ""))
+		c.install("shop/z.yaml", configMap("z", ""))
+		c.takeHistory()
+		must(c.T, os.Truncate(c.manifestPath("shop/b.json.1"), maxManifestSize))
+		c.uninstall("shop/z.yaml")
+		c.wantHistory("")
+		c.wantState("shop", Broken, "move them elsewhere")
+	})
+}
+
 func TestDirectory_RenameInSubdirectoryPrunesNothing(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))

@@ -46,7 +46,8 @@ func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
 	if !isManifest(original) || slices.Contains(e.files, original) {
 		return
 	}
-	if e.ignoredFiles = append(e.ignoredFiles, path); len(e.ignoredFiles) > maxCombinedRenames {
+	e.ignoredFiles, e.ignoredFilesHash = append(e.ignoredFiles, path), extendHash(e.ignoredFilesHash, path, fi)
+	if len(e.ignoredFiles) > maxCombinedRenames {
 		return
 	}
 	for _, r := range append([]possibleRename{{earlierHash: e.fileMetadataHash}}, e.possibleRenames...) {
@@ -59,7 +60,7 @@ func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
 func (e entry) checkNotRenamed(storedHash string) error {
 	for _, r := range e.possibleRenames {
 		if r.earlierHash == storedHash {
-			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or its objects are pruned when you remove it or change or touch another manifest of the application", r.file)
+			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or remove it to prune its objects", r.file)
 		}
 	}
 	return nil
@@ -75,9 +76,14 @@ func (e entry) checkPrunedObjectsAreGone(stored, next []byte) error {
 	if len(pruned) == 0 {
 		return nil
 	}
+	var size int64
 	for _, name := range e.ignoredFiles {
-		if fi, err := os.Stat(name); err != nil || fi.Size() > maxManifestSize {
+		fi, err := os.Stat(name)
+		if err != nil || fi.Size() > maxManifestSize {
 			continue
+		}
+		if size += fi.Size(); size > maxManifestSize {
+			return fmt.Errorf("ignored files such as %s may be renamed manifests, and have more than %d MiB together: move them elsewhere", name, maxManifestSize>>20)
 		}
 		text, _ := os.ReadFile(name) // A file that controld cannot read was no manifest.
 		if refsIn(text).Intersection(pruned).Len() > 0 {
