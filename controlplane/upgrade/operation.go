@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -39,7 +40,8 @@ func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
 
 // unreportedTask returns Unreported. A leader of an earlier release does not set that field when a task times out.
 func (p Plan) unreportedTask() string {
-	if p.Unreported == "" && !p.Held && slices.Contains(p.Stopped, timeoutMessage(p.Stage)) {
+	isTimeout := func(reason string) bool { return strings.HasPrefix(reason, timeoutPrefix(p.Stage)) }
+	if p.Unreported == "" && !p.Held && slices.ContainsFunc(p.Stopped, isTimeout) {
 		return p.taskID()
 	}
 	return p.Unreported

@@ -136,15 +136,21 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 	withdrawn, _ := Next(installing, obstacle)
 	withheld := installing
 	withheld.Held = true
-	timedOutEarlier := installing
-	timedOutEarlier.Stopped = []string{`the stage "install" did not finish within 20m0s`}
+	timedOutWithheld, _ := Next(withheld, Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Waited: time.Hour})
+	stoppedWith := func(reason string) Plan {
+		p := installing
+		p.Stopped = []string{reason}
+		return p
+	}
 	for name, tc := range map[string]struct {
 		plan           Plan
 		reported, peer string
 		wantRefusal    bool
 	}{
 		"the task still runs":       {plan: timedOut, peer: "b", wantRefusal: true},
-		"an earlier release led":    {plan: timedOutEarlier, peer: "b", wantRefusal: true},
+		"0.1.0~991 led":             {plan: stoppedWith(`the stage "install" has not ended within 20m0s`), peer: "b", wantRefusal: true},
+		"0.1.0~2203 led":            {plan: stoppedWith(`the stage "install" did not finish within 20m0s`), peer: "b", wantRefusal: true},
+		"timed out before the task": {plan: timedOutWithheld, peer: "b"},
 		"a peer was unhealthy":      {plan: timedOutBesideObstacle, peer: "b", wantRefusal: true},
 		"the node has another name": {plan: timedOutAsNode, peer: "b", wantRefusal: true},
 		"the same peer stops":       {plan: timedOut, peer: "a"},

@@ -286,6 +286,7 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 	}
 	if len(waits) > 0 && s.Waited > stageTimeouts[p.Stage] {
 		p.Stopped = append([]string{timeoutMessage(p.Stage)}, waits...)
+		p.Held = p.Held || previous.Held // The task may have been withheld for the lack of the disruption lock.
 	}
 	if n := len(p.Stopped); n > maxListedProblems {
 		p.Stopped = append(p.Stopped[:maxListedProblems:maxListedProblems], fmt.Sprintf("and %d more", n-maxListedProblems))
@@ -307,8 +308,11 @@ func (p Plan) noteWithdrawnTask(previous Plan) Plan {
 	return p
 }
 
+// timeoutPrefix must not change, because the messages of earlier releases begin with it too.
+func timeoutPrefix(s Stage) string { return fmt.Sprintf("the stage %q ", s) }
+
 func timeoutMessage(s Stage) string {
-	return fmt.Sprintf("the stage %q did not finish within %s", s, stageTimeouts[s])
+	return fmt.Sprintf("%sdid not finish within %s", timeoutPrefix(s), stageTimeouts[s])
 }
 
 func noReportMessage(h Host) string {
