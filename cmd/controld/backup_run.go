@@ -117,6 +117,8 @@ until you repeat the restore or delete them.`,
 					return err
 				case result.Stopped != "":
 					return cli.Print(c, result, cli.Text("Cancelled %s.\n", result.Stopped))
+				case result.Ended != "" && result.RepetitionWithdrawn:
+					return cli.Print(c, result, cli.Text("It was too late to cancel %s, but it will not be repeated: see `controld backup status` for its result.\n", result.Ended))
 				case result.Ended != "":
 					return cli.Print(c, result, cli.Text("It was too late to cancel %s: see `controld backup status` for its result.\n", result.Ended))
 				case result.RepetitionWithdrawn:
