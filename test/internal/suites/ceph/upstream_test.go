@@ -23,6 +23,6 @@ func testUpstreamOnShared(t *testing.T) { runUpstream(t, "shared", "") }
 func testUpstreamOnReplicated(t *testing.T) {
 	g := guest(1)
 	g.up(t)
-	bed.Local(t, `test/guest/host images .tripod/images/conformance/{conformance-pause,agnhost,busybox,glibc-dns-testing}.tar`)
+	bed.Local(t, `test/guest/host images .tripod/images/conformance/{conformance-pause,agnhost,busybox,conformance-nginx,glibc-dns-testing}.tar`)
 	runUpstream(t, "replicated", `volumes should store data|volume-expand|pvc data source$|snapshot data source \[|read-write-once-pod`, "-pods-on", g.Name())
 }
