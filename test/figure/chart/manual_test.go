@@ -121,34 +121,28 @@ func resultTable(r results) string {
 	for _, c := range columns {
 		titles = append(titles, c.title)
 	}
-	table, footnote := docgen.Row(titles...)+"|---"+strings.Repeat("|---:", len(columns))+"|\n", ""
+	table := docgen.Row(titles...) + "|---" + strings.Repeat("|---:", len(columns)) + "|\n"
 	for _, f := range r.Figures {
 		cells := []string{docgen.Escape(f.Name)}
-		if f.Busy {
-			cells[0] += " ¹"
-			footnote = "\n¹ Measured while the machine was also doing other work.\n"
-		}
 		for _, c := range columns {
 			cells = append(cells, cmp.Or(c.cell(f), "–"))
 		}
 		table += docgen.Row(cells...)
 	}
-	return table + footnote
+	return table
 }
 
 func TestResultTable_MarksWorseRatiosAndMissingFigures(t *testing.T) {
 	got := resultTable(results{Other: "etcd", Figures: []result{
 		{Name: "a", Unit: "/s", Ours: "1500", Peer: "1000", Ratio: "1.5", Target: "1.5"},
-		{Name: "b", Ratio: "0.9", Target: "2", Busy: true},
+		{Name: "b", Ratio: "0.9", Target: "2"},
 		{Name: "c", Unit: "ms", Ours: "206", MaxOurs: "100"},
 	}})
 	want := `| Measurement | Tripod | etcd | Ratio |
 |---|---:|---:|---:|
 | a | 1,500/s | 1,000/s | 1.5 |
-| b ¹ | – | – | **0.9** |
+| b | – | – | **0.9** |
 | c | 206 ms | – | – |
-
-¹ Measured while the machine was also doing other work.
 `
 	if got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)

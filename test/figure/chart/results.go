@@ -30,7 +30,6 @@ type result struct {
 	CPURatio     json.Number `json:"cpuRatio"`
 	Target       json.Number `json:"target"`  // the goal for Ratio and OneHostRatio; the manual shows no goals
 	MaxOurs      json.Number `json:"maxOurs"` // the goal for Ours, where the goal is no ratio
-	Busy         bool        `json:"busy"`    // measured while the machine was also doing other work
 }
 
 // readResults reads a published file or a benchmark's result file.
