@@ -331,6 +331,23 @@ func TestDirectory_ManyIgnoredFilesDoNotPreventPruning(t *testing.T) {
 	})
 }
 
+func TestDirectory_EditOfAnyIgnoredFileStartsASync(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
+		names := strings.Split("abcdefghij", "")
+		for _, name := range names {
+			c.writeManifestFile("shop/"+name+".yaml.off", configMap(name, ""))
+		}
+		for _, name := range names {
+			before := fingerprint(scanDirectory(c.watcher.Dir))
+			c.writeManifestFile("shop/"+name+".yaml.off", "# removed")
+			if fingerprint(scanDirectory(c.watcher.Dir)) == before {
+				c.Errorf("got the same fingerprint after an edit of %s.yaml.off, want a change", name)
+			}
+		}
+	})
+}
+
 func TestDirectory_IgnoredFilesPastTheSizeLimitPruneNothing(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))

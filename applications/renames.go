@@ -60,15 +60,15 @@ func (e *entry) addIgnoredFile(path string, fi fs.FileInfo) {
 func (e entry) checkNotRenamed(storedHash string) error {
 	for _, r := range e.possibleRenames {
 		if r.earlierHash == storedHash {
-			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or remove it to prune its objects", r.file)
+			return fmt.Errorf("%s was renamed to an ignored name: rename it back, or remove it to prune its objects; a change to another file can prune them too", r.file)
 		}
 	}
 	return nil
 }
 
-// checkPrunedObjectsAreGone covers an entry that has too many ignored files for checkNotRenamed. It fails if one of
-// them has an object that is in the stored manifests, but not in the next ones. Both are compressed.
-func (e entry) checkPrunedObjectsAreGone(stored, next []byte) error {
+// checkIgnoredFilesHaveNoPrunedObjects covers an entry that has too many ignored files for checkNotRenamed. It fails
+// if one of them has an object that is in the stored manifests, but not in the next ones. Both are compressed.
+func (e entry) checkIgnoredFilesHaveNoPrunedObjects(stored, next []byte) error {
 	if len(e.ignoredFiles) <= maxCombinedRenames {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (e entry) checkPrunedObjectsAreGone(stored, next []byte) error {
 		}
 		text, _ := os.ReadFile(name) // A file that controld cannot read was no manifest.
 		if refsIn(text).Intersection(pruned).Len() > 0 {
-			return fmt.Errorf("%s has an ignored name, and objects that would be pruned: rename it to keep them, or remove it", name)
+			return fmt.Errorf("%s has an ignored name, so its objects would be pruned: rename it to keep them, or remove it", name)
 		}
 	}
 	return nil

@@ -88,7 +88,7 @@ func (s *directorySync) readChanges() map[string][]byte {
 			})
 		}
 		if err == nil && r != nil {
-			err = e.checkPrunedObjectsAreGone(r.compressedManifests, manifests)
+			err = e.checkIgnoredFilesHaveNoPrunedObjects(r.compressedManifests, manifests)
 		}
 		if err != nil {
 			s.errorsByApplication[name] = err.Error()
