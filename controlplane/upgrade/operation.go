@@ -41,7 +41,7 @@ func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
 // unreportedTask returns Unreported. A leader of an earlier release does not set that field when a task times out.
 func (p Plan) unreportedTask() string {
 	isTimeout := func(reason string) bool { return strings.HasPrefix(reason, timeoutPrefix(p.Stage)) }
-	if p.Unreported == "" && !p.Held && slices.ContainsFunc(p.Stopped, isTimeout) {
+	if p.Unreported == "" && p.stageIsDisruptive() && !p.Held && slices.ContainsFunc(p.Stopped, isTimeout) {
 		return p.taskID()
 	}
 	return p.Unreported

@@ -142,6 +142,14 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 		p.Stopped = []string{reason}
 		return p
 	}
+	resume := func(p Plan) Plan {
+		p, err := Command(p, "resume")
+		must(t, err)
+		return p
+	}
+	retried := resume(stoppedWith(timeoutMessage(Install)))
+	drained := resume(Plan{ID: "id", Stage: Drain, Hosts: []Host{a}, Stopped: []string{timeoutMessage(Drain)}})
+	drained.Stage, drained.Held = Install, true
 	for name, tc := range map[string]struct {
 		plan           Plan
 		reported, peer string
@@ -150,6 +158,8 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 		"the task still runs":       {plan: timedOut, peer: "b", wantRefusal: true},
 		"0.1.0~991 led":             {plan: stoppedWith(`the stage "install" has not ended within 20m0s`), peer: "b", wantRefusal: true},
 		"0.1.0~2203 led":            {plan: stoppedWith(`the stage "install" did not finish within 20m0s`), peer: "b", wantRefusal: true},
+		"paused before the retry":   {plan: pauseDuringObstacle(retried), peer: "b", wantRefusal: true},
+		"only the drain timed out":  {plan: pauseDuringObstacle(drained), peer: "b"},
 		"timed out before the task": {plan: timedOutWithheld, peer: "b"},
 		"a peer was unhealthy":      {plan: timedOutBesideObstacle, peer: "b", wantRefusal: true},
 		"the node has another name": {plan: timedOutAsNode, peer: "b", wantRefusal: true},

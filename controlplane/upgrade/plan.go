@@ -435,6 +435,7 @@ func Command(p Plan, command string) (Plan, error) {
 		return p, errNoUpgrade
 	case command == "resume" || command == "back":
 		if p.Then = ""; p.Stopped != nil {
+			p.Unreported = p.unreportedTask()
 			p.Stopped, p.Try, p.Held = nil, p.Try+1, p.stageIsDisruptive()
 		}
 	case command == "pause" && p.Runs():
