@@ -224,6 +224,7 @@ var rooms = []room{
 	{pkgs: []string{"internal/namespacerestore"}, test: []string{"store"}, own: []string{"internal/sitebackup/restoreclaim", "internal/sitebackup", "announce/pool", "backup/etcddb", "internal/sitedns"}, why: "it reads a snapshot file or another cluster, and writes only through the Kubernetes API"},
 	{pkgs: []string{"internal/power/sitepower"}, why: "both daemons run the same power-off sequence"},
 	{pkgs: []string{"internal/timesync"}, own: []string{"internal/diagnostics/health", "internal/diagnostics/preflight"}, why: "both daemons configure chrony"},
+	{pkgs: []string{"internal/testsupport/property"}, own: []string{"internal/testsupport/testseed"}, never: everythingOfK8s, why: "tests only"},
 	{pkgs: []string{"internal/testsupport/testrelease"}, own: []string{"backup/etcddb", "store"}, never: everythingOfK8s, why: "tests only"},
 	{pkgs: []string{"internal/..."}, why: "nothing of the product"},
 	{pkgs: []string{"test/figure"}, only: nothing, why: "the form of benchmarks' results, for every package's benchmarks"},

@@ -69,11 +69,11 @@ func checkSeeds(tr tree) []string {
 			bad = append(bad, n+" takes its seed from the clock: use testseed.Get")
 		}
 		draws[path.Dir(n)] = draws[path.Dir(n)] || strings.Contains(tr[n], "\"pgregory.net/rapid\"\n")
-		seeds[path.Dir(n)] = seeds[path.Dir(n)] || strings.Contains(tr[n], seeded)
+		seeds[path.Dir(n)] = seeds[path.Dir(n)] || strings.Contains(tr[n], seeded) || strings.Contains(tr[n], "property.Check(")
 	}
 	for _, dir := range slices.Sorted(maps.Keys(draws)) {
 		if draws[dir] && !seeds[dir] {
-			bad = append(bad, fmt.Sprintf("%s has tests that draw other input in every run: add var _ = %s", dir, seeded))
+			bad = append(bad, fmt.Sprintf("%s has tests that draw other input in every run: use property.Check", dir))
 		}
 	}
 	return bad
