@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
 )
 
@@ -26,27 +27,27 @@ func TestParse_RefusesInputPastALimit(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		text   string
-		want   error
+		want   string
 		maxMiB uint64
 	}{
-		"file size":          {strings.Repeat(" ", maxFileBytes+1), errFileTooLarge, 1},
-		"aliased string":     {"a: &a " + long + "\nb: " + aliases, errExpandsTooFar, 16},
-		"aliased binary":     {"a: &a !!binary " + long + "\nb: " + aliases, errExpandsTooFar, 16},
-		"merge keys":         {"a: &a {k: " + long + "}\nb: [" + strings.Repeat("{<<: *a},", 1000) + "]", errExpandsTooFar, 16},
-		"aliases of aliases": {exponential, errExpandsTooFar, 1},
-		"alias cycle":        {"a: &a [*a]", errTooDeep, 1},
-		"JSON nesting":       {nested(maxDepth, "1"), errTooDeep, 1},
-		"YAML nesting":       {"a: " + nested(9000, "1"), errTooDeep, 96},
-		"indented lines":     {nested(190, `"`+strings.Repeat(`a\n`, 200_000)+`"`), errExpandsTooFar, 24},
-		"wrapped words":      {nested(190, `"`+strings.Repeat("a ", 200_000)+`"`), errExpandsTooFar, 24},
-		"syntax tree":        {"a: [" + strings.Repeat("a,", maxPunctuation) + "]", errTooMuchPunctuation, 64},
-		"JSON documents":     {strings.Repeat("{}", 500_000), errTooManyObjects, 64},
-		"YAML documents":     {strings.Repeat("\n---\n", maxObjects+1), errTooManyObjects, 384},
-		"list items":         {`{"items":[` + strings.Repeat(jsonObject+",", maxObjects) + jsonObject + "]}", errTooManyObjects, 384},
+		"file size":          {strings.Repeat(" ", inputlimit.Manifests.Bytes+1), "larger than 64 MiB", 1},
+		"aliased string":     {"a: &a " + long + "\nb: " + aliases, "expands to more than 32 MiB", 16},
+		"aliased binary":     {"a: &a !!binary " + long + "\nb: " + aliases, "expands to more than 32 MiB", 16},
+		"merge keys":         {"a: &a {k: " + long + "}\nb: [" + strings.Repeat("{<<: *a},", 1000) + "]", "expands to more than 32 MiB", 16},
+		"aliases of aliases": {exponential, "expands to more than 32 MiB", 1},
+		"alias cycle":        {"a: &a [*a]", "levels deep", 1},
+		"JSON nesting":       {nested(inputlimit.Manifests.Depth, "1"), "levels deep", 1},
+		"YAML nesting":       {"a: " + nested(9000, "1"), "levels deep", 96},
+		"indented lines":     {nested(190, `"`+strings.Repeat(`a\n`, 200_000)+`"`), "expands to more than 32 MiB", 24},
+		"wrapped words":      {nested(190, `"`+strings.Repeat("a ", 200_000)+`"`), "expands to more than 32 MiB", 24},
+		"syntax tree":        {"a: [" + strings.Repeat("a,", inputlimit.Manifests.Punctuation) + "]", "too complex", 64},
+		"JSON documents":     {strings.Repeat("{}", 500_000), errTooManyObjects.Error(), 64},
+		"YAML documents":     {strings.Repeat("\n---\n", maxObjects+1), errTooManyObjects.Error(), 384},
+		"list items":         {`{"items":[` + strings.Repeat(jsonObject+",", maxObjects) + jsonObject + "]}", errTooManyObjects.Error(), 384},
 	} {
 		t.Run(name, func(t *testing.T) {
 			text := []byte(c.text)
-			testalloc.WantRefusal(t, c.want.Error(), c.maxMiB, func() error { _, err := new(Parser).Parse(text); return err })
+			testalloc.WantRefusal(t, c.want, c.maxMiB, func() error { _, err := new(Parser).Parse(text); return err })
 		})
 	}
 }
@@ -57,8 +58,8 @@ func TestParse_LimitsCoverAllFiles(t *testing.T) {
 	if _, err := p.Parse(text); err != nil {
 		t.Fatalf("first file: got %v, want no error", err)
 	}
-	if _, err := p.Parse(text); !errors.Is(err, errExpandsTooFar) {
-		t.Errorf("second file: got %v, want %v", err, errExpandsTooFar)
+	if _, err := p.Parse(text); !errors.Is(err, inputlimit.ErrExceeded) {
+		t.Errorf("second file: got %v, want %v", err, inputlimit.ErrExceeded)
 	}
 }
 

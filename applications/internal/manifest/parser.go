@@ -16,24 +16,31 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 	sigsyaml "sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
-var errNotAnObject = errors.New("not a Kubernetes object")
+// maxObjects also applies to stored applications, so lowering it can make an installed application unreadable.
+const maxObjects = 100_000
+
+var (
+	errNotAnObject    = errors.New("not a Kubernetes object")
+	errTooManyObjects = fmt.Errorf("the manifests have more than %d documents or objects: split the application", maxObjects)
+)
 
 // Parser parses the files of one application, and applies the limits to all of them together. The zero value is ready
 // to use.
 type Parser struct {
 	documents, objects int
 	// decoded counts all documents after decoding. aliased counts those that may have aliases, before decoding.
-	decoded, aliased sizeCounter
+	decoded, aliased inputlimit.Counter
 }
 
 // Parse returns all objects in a file of YAML documents or JSON objects, or fails. A List yields its items.
 func (p *Parser) Parse(file []byte) (objects []*unstructured.Unstructured, err error) {
-	if len(file) > maxFileBytes {
-		return nil, errFileTooLarge
+	if err := inputlimit.Manifests.CheckSize(int64(len(file))); err != nil {
+		return nil, err
 	}
 	text := textfile.Normalize(file)
 	if !bytes.HasSuffix(text, []byte("\n")) { // The reader drops an unterminated last line that exactly fills its buffer.
@@ -58,18 +65,15 @@ func (p *Parser) appendDocument(objects []*unstructured.Unstructured, document [
 	if bytes.HasPrefix(document, []byte("---")) { // The reader leaves the separator in front of the first document.
 		_, document, _ = bytes.Cut(document, []byte("\n"))
 	}
-	if countPunctuation(document) > maxPunctuation {
-		return nil, errTooMuchPunctuation
+	if err := inputlimit.Manifests.CheckSyntaxTree(document); err != nil {
+		return nil, err
 	}
 	values, isJSON := splitJSONStream(document)
 	if p.documents += max(1, len(values)); p.documents > maxObjects {
 		return nil, errTooManyObjects
 	}
 	if !isJSON {
-		if err := p.aliased.addAliasedDocument(document); err != nil {
-			return nil, err
-		}
-		value, err := yamlToJSON(document)
+		value, err := p.yamlToJSON(document)
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +88,7 @@ func (p *Parser) appendDocument(objects []*unstructured.Unstructured, document [
 		if o == nil {
 			continue
 		}
-		if err := p.decoded.addValue(o, 1); err != nil {
+		if err := p.decoded.AddDecoded(inputlimit.Manifests, o); err != nil {
 			return nil, err
 		}
 		if objects, err = p.appendFlattenedObjects(objects, &unstructured.Unstructured{Object: o}); err != nil {
@@ -115,7 +119,12 @@ func (*skippedValue) UnmarshalYAML(func(any) error) error { return nil }
 
 // yamlToJSON converts one document. The library's conversion stops at the end of the first value and lets the last of
 // two equal keys win, so this function first checks that neither loses an object.
-func yamlToJSON(document []byte) ([]byte, error) {
+func (p *Parser) yamlToJSON(document []byte) ([]byte, error) {
+	if inputlimit.MayHaveAliases(document) {
+		if err := p.aliased.AddYAML(inputlimit.Manifests, document); err != nil {
+			return nil, err
+		}
+	}
 	decoder := goyaml.NewDecoder(bytes.NewReader(document))
 	var fields goyaml.MapSlice
 	var wrongType *goyaml.TypeError

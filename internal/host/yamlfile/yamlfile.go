@@ -1,5 +1,5 @@
-// Package yamlfile finds the parts of a hand-written YAML file that parsers silently ignore, and explains parse errors
-// in the file's terms.
+// Package yamlfile decodes a hand-written YAML file within the input limits, finds the parts that parsers silently
+// ignore, and explains parse errors in the file's terms.
 package yamlfile
 
 import (
@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
@@ -31,7 +31,7 @@ type rules struct{ singleDocument, ignoresCase, readsToEnd bool }
 func (r rules) checkFiles(paths []string) error {
 	var errs []error
 	for _, path := range paths {
-		if text, err := os.ReadFile(path); err == nil {
+		if text, err := inputlimit.File.ReadFile(path); err == nil {
 			if err := r.check(text); err != nil {
 				errs = append(errs, fmt.Errorf("%s: %w", path, err))
 			}
@@ -54,6 +54,11 @@ func CheckManifests(file []byte) error {
 }
 
 func (r rules) check(text []byte) error {
+	if !r.readsToEnd { // The manifest parser has applied its own limits.
+		if err := inputlimit.File.CheckYAML(text); err != nil {
+			return err
+		}
+	}
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	for first := true; ; first = false {
 		var document yaml.Node
