@@ -8,14 +8,13 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
 
 func importCommand() *cobra.Command {
-	var kubeconfig string
+	var kubeconfig, contextName string
 	var options namespacerestore.ImportOptions
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "import",
@@ -28,9 +27,10 @@ func importCommand() *cobra.Command {
 			"and updates a held namespace to the old cluster's current state.",
 		Example: "  controld import --kubeconfig old.yaml --dry-run\n  controld import --kubeconfig old.yaml -n shop --storage-class standard=local",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return runImport(c, kubeconfig, options) },
+		RunE:    func(c *cobra.Command, _ []string) error { return runImport(c, kubeconfig, contextName, options) },
 	})
 	c.Flags().StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig file of the old cluster (required)")
+	c.Flags().StringVar(&contextName, "context", "", "context in that kubeconfig (default: its current context)")
 	c.Flags().StringSliceVarP(&options.Namespaces, "namespace", "n", nil, "copy only this namespace; may be repeated")
 	c.Flags().StringSliceVar(&options.Include, "include", nil, "with --namespace: copy only KIND or KIND/NAME; may be repeated")
 	c.Flags().StringSliceVar(&options.Exclude, "exclude", nil, "leave out KIND or KIND/NAME; may be repeated")
@@ -41,7 +41,7 @@ func importCommand() *cobra.Command {
 	return c
 }
 
-func runImport(c *cobra.Command, kubeconfig string, options namespacerestore.ImportOptions) error {
+func runImport(c *cobra.Command, kubeconfig, contextName string, options namespacerestore.ImportOptions) error {
 	if err := rejectEmptyLists(c, "namespace", "include"); err != nil {
 		return err
 	}
@@ -51,11 +51,7 @@ func runImport(c *cobra.Command, kubeconfig string, options namespacerestore.Imp
 	if len(options.Include) > 0 && len(options.Namespaces) == 0 {
 		return errors.New("--include needs --namespace: name the namespace of those objects")
 	}
-	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		return fmt.Errorf("read the old cluster's kubeconfig: %w", err)
-	}
-	old, err := namespacerestore.ConnectReadOnly(config)
+	old, err := connectToOldCluster(kubeconfig, contextName)
 	if err != nil {
 		return err
 	}
