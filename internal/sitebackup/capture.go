@@ -71,4 +71,7 @@ type View struct {
 	// Bytes is the exact size of a raw block volume, or the used space of a file system.
 	Bytes  int64
 	Method Method
+	// MountID is set if the volume's file system was mounted and frozen. Until the host restarts, no other mount has the
+	// same ID. Between two views with the same ID, no write can have lost its update of the file's change time.
+	MountID string
 }

@@ -94,6 +94,8 @@ type Restore struct {
 	Phase    Phase    `json:"phase"`
 	Progress Progress `json:"progress,omitzero"`
 	Error    string   `json:"error,omitempty"`
+	// SizeBytes, if set, is the size of the new volume: the operator has chosen it, or a smaller volume was too small.
+	SizeBytes int64 `json:"sizeBytes,omitempty"`
 }
 
 // Status is the output of `controld backup status`.

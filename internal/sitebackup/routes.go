@@ -82,4 +82,6 @@ type RestoreRequest struct {
 type RestoreTarget struct {
 	From Claim `json:"from"`
 	To   Claim `json:"to"`
+	// SizeBytes, if set, replaces the calculated size of the new volume.
+	SizeBytes int64 `json:"sizeBytes,omitempty"`
 }

@@ -74,6 +74,8 @@ type VolumeResult struct {
 	Captured     time.Time `json:"captured,omitzero"`
 	PauseSeconds float64   `json:"pauseSeconds,omitempty"`
 	Data         Data      `json:"data,omitzero"`
+	// Footprint is zero for a raw block volume, and if the node's release did not measure it.
+	Footprint Footprint `json:"footprint,omitzero"`
 }
 
 // Outcome says whether a set has a volume's data.

@@ -32,45 +32,73 @@ type BackupOptions struct {
 // BackupDir saves the contents of dir at the root of a new snapshot. It fails if any file is unreadable. The caller sets
 // the result's Repository.
 func (r Repository) BackupDir(ctx context.Context, dir string, options BackupOptions) (sitebackup.Data, error) {
-	root, err := readRootMetadata(dir)
-	if err != nil {
-		return sitebackup.Data{}, err
-	}
-	if root.Empty, err = isEmpty(dir); err != nil {
-		return sitebackup.Data{}, err
-	}
-	tag, err := root.tag()
-	if err != nil {
-		return sitebackup.Data{}, err
-	}
-	if root.Empty {
-		c := streamCommand(placeholderName, strings.NewReader(placeholderText), int64(len(placeholderText)))
-		data, err := r.backup(ctx, c, options.Tag, tag)
-		data.Bytes = 0
-		return data, err
-	}
-	c := command{args: []string{"backup", "."}, dir: dir}
+	var c command
 	if options.IgnoreCtime {
 		c.args = append(c.args, "--ignore-ctime")
 	}
-	if checkSnapshotID(options.Parent) == nil {
-		if status, _ := request(ctx, r.Handler, http.MethodHead, "/snapshots/"+options.Parent); status == http.StatusOK {
-			c.args = append(c.args, "--parent="+options.Parent)
-		}
+	if r.hasSnapshot(ctx, options.Parent) {
+		c.args = append(c.args, "--parent="+options.Parent)
 	}
-	return r.backup(ctx, c, options.Tag, tag)
+	data, _, err := r.backupDir(ctx, dir, c, options.Tag, nil)
+	return data, err
+}
+
+func (r Repository) hasSnapshot(ctx context.Context, id string) bool {
+	if checkSnapshotID(id) != nil {
+		return false
+	}
+	status, _ := request(ctx, r.Handler, http.MethodHead, "/snapshots/"+id)
+	return status == http.StatusOK
+}
+
+// backupDir saves dir with the further arguments and files of c. The supplement may be nil.
+func (r Repository) backupDir(ctx context.Context, dir string, c command, tag string, s *supplementInfo) (sitebackup.Data, counts, error) {
+	root, err := readRootMetadata(dir)
+	if err != nil {
+		return sitebackup.Data{}, counts{}, err
+	}
+	if !root.Empty {
+		c.args = append(c.args, ".")
+	}
+	root.Supplement, root.Empty = s, root.Empty && s == nil
+	tags, err := root.tags()
+	if err != nil {
+		return sitebackup.Data{}, counts{}, err
+	}
+	tags = append([]string{tag}, tags...)
+	if root.Empty {
+		data, _, err := r.backup(ctx, streamCommand(placeholderName, strings.NewReader(placeholderText), int64(len(placeholderText))), tags...)
+		data.Bytes = 0
+		return data, counts{}, err
+	}
+	c.args, c.dir = append([]string{"backup"}, c.args...), dir
+	return r.backup(ctx, c, tags...)
+}
+
+func readRootMetadata(path string) (root rootMetadata, err error) {
+	dir, err := os.Open(path)
+	if err != nil {
+		return root, err
+	}
+	defer dir.Close()
+	if root.metadata, err = readMetadata(dir); err != nil {
+		return root, err
+	}
+	root.Empty, err = isEmpty(dir)
+	return root, err
 }
 
 // BackupStream saves a snapshot with one file. It creates no snapshot unless content has exactly size bytes.
 func (r Repository) BackupStream(ctx context.Context, name string, content io.Reader, size int64, options BackupOptions) (sitebackup.Data, error) {
-	return r.backup(ctx, streamCommand(name, content, size), options.Tag)
+	data, _, err := r.backup(ctx, streamCommand(name, content, size), options.Tag)
+	return data, err
 }
 
 func streamCommand(name string, content io.Reader, size int64) command {
 	return command{args: []string{"backup", "--force", "--stdin", "--stdin-filename=" + name}, stdin: content, stdinBytes: size}
 }
 
-func (r Repository) backup(ctx context.Context, c command, tags ...string) (sitebackup.Data, error) {
+func (r Repository) backup(ctx context.Context, c command, tags ...string) (sitebackup.Data, counts, error) {
 	c.args = append(c.args, "--host="+hostName)
 	for _, tag := range tags {
 		if tag != "" {
@@ -79,23 +107,21 @@ func (r Repository) backup(ctx context.Context, c command, tags ...string) (site
 	}
 	summary, err := r.runWithProgress(ctx, c)
 	if err != nil {
-		return sitebackup.Data{}, err
+		return sitebackup.Data{}, counts{}, err
 	}
 	if err := checkSnapshotID(summary.SnapshotID); err != nil {
-		return sitebackup.Data{}, fmt.Errorf("restic backup reported no snapshot: %w", err)
+		return sitebackup.Data{}, counts{}, fmt.Errorf("restic backup reported no snapshot: %w", err)
 	}
-	return sitebackup.Data{Snapshot: summary.SnapshotID, Bytes: summary.BytesProcessed, AddedBytes: summary.BytesAdded}, nil
+	saved := counts{
+		files: summary.FilesProcessed, bytes: uint64(summary.BytesProcessed), dirs: summary.DirsNew + summary.DirsChanged + summary.DirsUnmodified,
+	}
+	return sitebackup.Data{Snapshot: summary.SnapshotID, Bytes: summary.BytesProcessed, AddedBytes: summary.BytesAdded}, saved, nil
 }
 
 // isEmpty reports whether dir holds nothing but sockets, which restic ignores.
-func isEmpty(dir string) (bool, error) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return false, err
-	}
-	defer f.Close()
+func isEmpty(dir *os.File) (bool, error) {
 	for {
-		entries, err := f.ReadDir(1)
+		entries, err := dir.ReadDir(1)
 		if errors.Is(err, io.EOF) {
 			return true, nil
 		}

@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 const (
@@ -25,6 +27,10 @@ type message struct {
 	BytesSkipped   int64                    `json:"bytes_skipped"`
 	BytesProcessed int64                    `json:"total_bytes_processed"`
 	BytesAdded     int64                    `json:"data_added_packed"`
+	FilesProcessed uint64                   `json:"total_files_processed"`
+	DirsNew        uint64                   `json:"dirs_new"`
+	DirsChanged    uint64                   `json:"dirs_changed"`
+	DirsUnmodified uint64                   `json:"dirs_unmodified"`
 	SnapshotID     string                   `json:"snapshot_id"`
 	Message        string                   `json:"message"`
 	Error          struct{ Message string } `json:"error"`
@@ -75,7 +81,14 @@ type errorLog struct {
 	damage bool
 	// localFailure is set if restic cannot use its cache, which a check also reports as errors in the repository.
 	localFailure bool
+	// incomplete is set if restic has left something out, but may still exit with 0.
+	incomplete bool
+	// onNoSpace, if set, receives the error about a file that does not fit into the target of a restore.
+	onNoSpace func(error)
 }
+
+// unreadableXattrText begins restic's only report of an attribute that it leaves out.
+const unreadableXattrText = "can not obtain extended attribute"
 
 func (l *errorLog) add(line []byte) {
 	text := string(line)
@@ -85,8 +98,16 @@ func (l *errorLog) add(line []byte) {
 	}
 	l.damage = l.damage || damageText.MatchString(text)
 	l.localFailure = l.localFailure || strings.Contains(text, workDirPrefix)
-	text, _, _ = strings.Cut(strings.TrimSpace(text), "\n") // A stack trace may follow.
-	text = strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")
+	l.incomplete = l.incomplete || strings.HasPrefix(text, unreadableXattrText)
+	text = strings.TrimSpace(text)
+	if m.Type != "error" { // A stack trace may follow. In the error of a file, a line break is part of its name.
+		text, _, _ = strings.Cut(text, "\n")
+	}
+	isLocal := strings.Contains(text, workDirPrefix)
+	text = shortenMiddle(strings.ReplaceAll(text, "\n", `\n`))
+	if l.onNoSpace != nil && !isLocal && (strings.HasSuffix(text, syscall.ENOSPC.Error()) || strings.HasSuffix(text, syscall.EDQUOT.Error())) {
+		l.onNoSpace(fmt.Errorf("%w: %s", ErrNoSpace, text))
+	}
 	// restic's advice to repair does not apply, because the next backup starts a new repository.
 	if text != "" && !slices.Contains(l.lines, text) && !strings.Contains(text, " repair") {
 		l.lines = append(l.lines[:min(len(l.lines), maxErrorLines-1)], text)

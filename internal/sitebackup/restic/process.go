@@ -26,6 +26,8 @@ const (
 	childRepository  = "rest:http+unix:///proc/self/fd/3/" + socketName + ":/"
 	childPassword    = "/proc/self/fd/4"
 	childNewPassword = "/proc/self/fd/5"
+	// firstExtraDescriptor is that of the first of command.extraFiles.
+	firstExtraDescriptor = 6
 )
 
 // Exit codes of restic.
@@ -46,7 +48,8 @@ type command struct {
 	stdinBytes  int64
 	stdout      io.Writer
 	// downloads receives a copy of the packs that restic reads.
-	downloads io.Writer
+	downloads  io.Writer
+	extraFiles []*os.File
 }
 
 func (r Repository) run(ctx context.Context, c command) (err error) {
@@ -67,13 +70,19 @@ func (r Repository) run(ctx context.Context, c command) (err error) {
 		return fmt.Errorf("create a socket for restic: %w", err)
 	}
 	var log errorLog
+	if c.args[0] == "restore" { // restic would download all remaining files too.
+		log.onNoSpace = abort
+	}
 	err = r.execute(ctx, abort, work, c, &lineWriter{handle: log.add})
 	unanswered := server.stop(ctx)
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
-	if err == nil {
+	if err == nil && !log.incomplete {
 		return nil
+	}
+	if err == nil {
+		err = errIncomplete
 	}
 	if unanswered != nil {
 		return unanswered
@@ -110,6 +119,8 @@ func (r Repository) execute(ctx context.Context, abort context.CancelCauseFunc, 
 		"RESTIC_CACHE_DIR=" + work.Name() + "/cache", "TMPDIR=" + work.Name(),
 		// Each mount of a snapshot has another device number, which would otherwise make every directory look changed.
 		"RESTIC_FEATURES=device-id-for-hardlinks",
+		// restic stores a zone's offset in whole minutes, which would change times from when the host's zone had another.
+		"TZ=UTC",
 	}
 	for _, password := range []sitebackup.Secret{r.Password, c.newPassword} {
 		pipe, err := passwordPipe(password)
@@ -119,6 +130,7 @@ func (r Repository) execute(ctx context.Context, abort context.CancelCauseFunc, 
 		defer pipe.Close()
 		cmd.ExtraFiles = append(cmd.ExtraFiles, pipe)
 	}
+	cmd.ExtraFiles = append(cmd.ExtraFiles, c.extraFiles...)
 	if c.stdout != nil {
 		cmd.Stdout = abortingWriter{c.stdout, abort}
 	}

@@ -18,6 +18,11 @@ import (
 // ErrDamaged means that the destination answered, but that data in the repository is missing or corrupt.
 var ErrDamaged = errors.New("the backup data is damaged")
 
+// ErrNoSpace means that the target of a restore is full.
+var ErrNoSpace = errors.New("the files do not fit")
+
+var errIncomplete = errors.New("the snapshot is incomplete")
+
 // hostName replaces the real host name in keys and snapshots, because the host that writes a repository can change.
 const hostName = "tripod"
 

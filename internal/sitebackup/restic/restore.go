@@ -2,11 +2,17 @@ package restic
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path"
 	"regexp"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 var snapshotID = regexp.MustCompile(`^[0-9a-f]{64}$`)
@@ -19,7 +25,8 @@ func checkSnapshotID(id string) error {
 }
 
 // RestoreDir writes the contents of a snapshot's subdirectory into target. If subdir is empty, it restores everything,
-// including the metadata of target itself. It takes no lock, and can be repeated after an interruption.
+// including the metadata of target itself. It takes no lock. After an interruption, it can be repeated for a snapshot of
+// BackupDir, but one of BackupVolume needs an empty target. It wraps ErrNoSpace if the target is full.
 func (r Repository) RestoreDir(ctx context.Context, snapshot, subdir, target string) error {
 	if err := checkSnapshotID(snapshot); err != nil {
 		return err
@@ -38,17 +45,54 @@ func (r Repository) RestoreDir(ctx context.Context, snapshot, subdir, target str
 	if root.Empty {
 		err = os.MkdirAll(target, 0o700)
 	} else {
-		err = r.restore(ctx, snapshot, target)
+		err = r.restore(ctx, snapshot, target, root.Supplement.restoreArguments()...)
 	}
 	if err != nil || !found {
 		return err
 	}
-	return root.apply(target)
+	if err := root.apply(target); err != nil {
+		return markNoSpace(err)
+	}
+	if root.Supplement == nil {
+		return nil
+	}
+	dir, err := os.Open(target)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return r.applySupplement(ctx, snapshot, *root.Supplement, dir)
 }
 
-func (r Repository) restore(ctx context.Context, source, target string) error {
-	_, err := r.runWithProgress(ctx, command{args: []string{"restore", "--no-lock", "--sparse", "--target=" + target, source}})
+func (r Repository) restore(ctx context.Context, source, target string, args ...string) error {
+	_, err := r.runWithProgress(ctx, command{args: append([]string{"restore", "--no-lock", "--sparse", "--target=" + target, source}, args...)})
 	return err
+}
+
+// markNoSpace wraps ErrNoSpace around the error of a write to a full target.
+func markNoSpace(err error) error {
+	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		return fmt.Errorf("%w: %w", ErrNoSpace, err)
+	}
+	return err
+}
+
+// MaxFootprint returns an upper bound of what a snapshot's files need in the file system of target.
+func (r Repository) MaxFootprint(ctx context.Context, snapshot, target string) (sitebackup.Footprint, error) {
+	if err := checkSnapshotID(snapshot); err != nil {
+		return sitebackup.Footprint{}, err
+	}
+	var stat unix.Statfs_t
+	if err := unix.Statfs(target, &stat); err != nil {
+		return sitebackup.Footprint{}, os.NewSyscallError("statfs", err)
+	}
+	stats, err := query[struct {
+		Bytes uint64 `json:"total_size"`
+		Files int64  `json:"total_file_count"`
+	}](ctx, r, "stats", "--mode=restore-size", snapshot)
+	// A file can have a partly used block, and a block of attributes.
+	bytes := int64(min(stats.Bytes, math.MaxInt64/2)) + stats.Files*2*blockBytes
+	return sitebackup.Footprint{FSType: fileSystemNames[uint32(stat.Type)], Bytes: bytes, Inodes: stats.Files}, err
 }
 
 // Dump writes one file of a snapshot to w. It takes no lock, and reports progress without a total.
