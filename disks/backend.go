@@ -17,6 +17,8 @@ type Volume struct {
 	// Blank is true if the volume was created empty and has never been written to. A pool that cannot prove this
 	// reports false. It is also true while a restore into the volume is unfinished.
 	Blank bool
+	// Restoring is true while a restore into the volume is unfinished.
+	Restoring bool
 }
 
 // Owner identifies the cluster and the PVC that a volume was created for. Either field may be empty.

@@ -80,6 +80,8 @@ type VolumeInfo struct {
 	Created time.Time `json:"created"`
 	Owner   Owner     `json:"owner"`
 	Blank   bool      `json:"blank,omitempty"`
+	// Restoring is true while a restore into the volume is unfinished.
+	Restoring bool `json:"restoring,omitempty"`
 }
 
 // Method is the type of backend that stores a pool's volumes and enforces their sizes.

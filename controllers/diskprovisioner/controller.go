@@ -86,6 +86,8 @@ type provisionAttempt struct {
 	fillingNode string
 	// fillFailed is true while the restore waits after a failed job.
 	fillFailed bool
+	// wasUnfilled is true if the volume had no data when this leader began to fill it.
+	wasUnfilled bool
 }
 
 // New builds the controller. It calls the nodes' disk drivers through nodes, and reads and writes snapshot objects
@@ -150,6 +152,7 @@ func NewWithRestorer(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynami
 				Delete: func(claim *corev1.PersistentVolumeClaim) {
 					c.events.Forget(claim.UID)
 					c.clearBackoff(claim)
+					c.adoptRestore(claim)
 					q.Add(claim.Namespace + "/" + claim.Name)
 				},
 			}),
@@ -291,6 +294,9 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if err != nil && !apierrors.IsNotFound(err) {
 		return 0, err
 	}
+	if claim != nil && claim.DeletionTimestamp != nil {
+		c.adoptRestore(claim)
+	}
 	if err := c.abandonAttempt(ctx, key, claim); err != nil {
 		return 0, err
 	}
@@ -338,7 +344,7 @@ func (c *controller) startProvisionAttempt(key string, claim *corev1.PersistentV
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a, ok := c.attemptsByClaim[key]
-	if !ok || a.claim.UID != claim.UID || a.node != node {
+	if !ok || volumeName(a.claim) != volumeName(claim) || a.node != node {
 		a = provisionAttempt{claim: claim, class: class, node: node, startedAt: c.clock.Now()}
 		c.attemptsByClaim[key] = a
 		return a.startedAt, true, false
@@ -358,7 +364,11 @@ func (c *controller) abandonAttempt(ctx context.Context, key string, current *co
 		c.forgetAttempt(key)
 		return nil
 	}
-	if err := c.createPlaceholderPV(ctx, a.claim, a.class, a.node); err != nil {
+	uid := types.UID(placeholderClaimUID)
+	if a.wasUnfilled { // The node may have finished the restore meanwhile.
+		uid = abandonedRestoreClaimUID
+	}
+	if err := c.createPlaceholderPV(ctx, a.claim, a.class, a.node, uid); err != nil {
 		return err
 	}
 	c.forgetAttempt(key)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -35,12 +36,18 @@ type fixture struct {
 	snapshotClient *fake.FakeDynamicClient
 	restorer       fakeRestorer
 	pools          []disks.Pool
-	onCSICall      func(method string, answer proto.Message) error
+	volumes        []disks.VolumeInfo
+	// created is the last request to create a volume.
+	created   *csi.CreateVolumeRequest
+	onCSICall func(method string, answer proto.Message) error
 }
 
-func (f *fixture) Pools(context.Context, string) ([]disks.Pool, error)       { return f.pools, nil }
-func (*fixture) Volumes(context.Context, string) ([]disks.VolumeInfo, error) { return nil, nil }
-func (f *fixture) Call(_ context.Context, _, method string, _, answer proto.Message) error {
+func (f *fixture) Pools(context.Context, string) ([]disks.Pool, error)         { return f.pools, nil }
+func (f *fixture) Volumes(context.Context, string) ([]disks.VolumeInfo, error) { return f.volumes, nil }
+func (f *fixture) Call(_ context.Context, _, method string, request, answer proto.Message) error {
+	if create, ok := request.(*csi.CreateVolumeRequest); ok {
+		f.created = create
+	}
 	if f.onCSICall == nil {
 		return errors.New("unexpected call of " + method)
 	}

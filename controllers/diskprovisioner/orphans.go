@@ -175,7 +175,7 @@ type orphanKind int
 const (
 	orphanMayHoldData   orphanKind = iota // it may hold user data
 	orphanHasOrAwaitsPV                   // it has a PV, or may still get one
-	orphanSuperseded                      // it is empty, and the PVC that it was created for has another volume
+	orphanSuperseded                      // it is empty, and the PVC that it was created for has another volume, or is gone during a restore
 )
 
 // classifyOrphan classifies a volume on a node, given all PVs and PVCs of the cluster.
@@ -191,6 +191,8 @@ func classifyOrphan(v disks.VolumeInfo, node, cluster string, volumes []corev1.P
 		return name == first || strings.HasPrefix(name, first+"-")
 	})
 	switch {
+	case i < 0 && v.Restoring && cluster != "" && v.Owner.Cluster == cluster:
+		return orphanSuperseded // it has only a part of a backup
 	case i < 0:
 		// The PVC was deleted, or is newer than the backup that the cluster was restored from. In that case a newer
 		// backup, or the other side of a split brain, may still have it.

@@ -57,6 +57,8 @@ func TestClassifyOrphan_SupersededOnlyIfPVCHasAnother(t *testing.T) {
 		"written to":                        {with(func(v *disks.VolumeInfo) { v.Blank = false }), elsewhere, orphanMayHoldData},
 		"of another cluster":                {with(func(v *disks.VolumeInfo) { v.Owner.Cluster = "there" }), elsewhere, orphanMayHoldData},
 		"no owner cluster":                  {with(func(v *disks.VolumeInfo) { v.Owner.Cluster = "" }), elsewhere, orphanMayHoldData},
+		"PVC is gone during its restore":    {with(func(v *disks.VolumeInfo) { v.Restoring = true }), nil, orphanSuperseded},
+		"restore of another cluster":        {with(func(v *disks.VolumeInfo) { v.Restoring, v.Owner.Cluster = true, "there" }), nil, orphanMayHoldData},
 		"PVC is pending":                    {blank, all{newTestPVC("1", "")}, orphanHasOrAwaitsPV},
 		"PVC is pending, volume written to": {with(func(v *disks.VolumeInfo) { v.Blank = false }), all{newTestPVC("1", "")}, orphanHasOrAwaitsPV},
 		"its claim is gone, or newer":       {blank, all{newTestPVC("2", "")}, orphanMayHoldData},

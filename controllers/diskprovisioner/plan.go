@@ -25,16 +25,12 @@ const (
 	finalizer = "external-provisioner.volume.kubernetes.io/finalizer"
 	// placeholderClaimUID is the claimRef UID of a volume that may have been left on a node. No PVC has this UID.
 	placeholderClaimUID = "left-behind"
+	// abandonedRestoreClaimUID takes its place if the volume holds nothing but data from a backup. It is deleted like any other.
+	abandonedRestoreClaimUID = "abandoned-restore"
 )
 
 // volumeName returns the name of the current attempt's volume and PV.
-func volumeName(claim *corev1.PersistentVolumeClaim) string {
-	name := "pvc-" + string(claim.UID)
-	if n := claim.Annotations[attemptCountAnnotation]; n != "" {
-		name += "-" + n
-	}
-	return name
-}
+func volumeName(claim *corev1.PersistentVolumeClaim) string { return restoreclaim.VolumeName(claim) }
 
 func nextAttemptNumber(claim *corev1.PersistentVolumeClaim) string {
 	n, _ := strconv.Atoi(claim.Annotations[attemptCountAnnotation]) // an invalid value counts as 0
@@ -69,6 +65,8 @@ type claimState struct {
 	source *dataSource
 	// restore is set if the volume is filled from a backup set.
 	restore *sitebackup.Restore
+	// restoreFSType is the file system to request for a restore, once its node is known.
+	restoreFSType string
 	// selectedNode is the PVC's selected node, or nil if that node does not exist.
 	selectedNode *corev1.Node
 	// freeSpacePerNode returns the free space of the schedulable nodes. It iterates over all nodes.
@@ -132,7 +130,7 @@ func decideProvisionStep(a claimState) provisionStep {
 		if waitsForConsumer(a.class) {
 			return provisionStep{} // the scheduler selects the node
 		}
-		want := a.claim.Spec.Resources.Requests.Storage().Value()
+		want := a.volumeBytes()
 		freeSpace := a.freeSpace()
 		if node := pickNode(want, freeSpace); node != "" {
 			return provisionStep{action: actionSelectNode, node: node}

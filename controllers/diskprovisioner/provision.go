@@ -1,6 +1,7 @@
 package diskprovisioner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
@@ -111,11 +113,18 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 	if written {
 		return time.Second, nil // wait until the PV appears in the cache
 	}
-	if created := c.volumeBeingFilled(key); created != nil {
+	if created := c.volumeBeingFilled(key, a.restore); created != nil {
 		return c.createPV(ctx, key, a, node, created)
 	}
+	if a.restore != nil {
+		var err error
+		if a.restoreFSType, err = c.fileSystemForRestore(ctx, a, node); err != nil {
+			c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err)+"; retrying")
+			return 0, runtime.Silent(fmt.Errorf("volume of claim %s: %w", key, err))
+		}
+	}
 	if fresh {
-		c.recordEvent(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("%s is provisioning %s in its pool %s", describeLocation(node), disks.Bytes(a.claim.Spec.Resources.Requests.Storage().Value()), poolNameForClass(a.class)))
+		c.recordEvent(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("%s is provisioning %s in its pool %s", describeLocation(node), disks.Bytes(a.volumeBytes()), poolNameForClass(a.class)))
 	}
 	cluster, err := c.clusterID(ctx)
 	if err != nil {
@@ -130,6 +139,12 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 	}
 	if size, want := response.GetVolume().GetCapacityBytes(), request.CapacityRange.RequiredBytes; err == nil && size != 0 && size < want {
 		err = fmt.Errorf("node %s created a volume of %s, but %s was requested", node, disks.Bytes(size), disks.Bytes(want))
+	}
+	if a.restore != nil && status.Code(err) == codes.AlreadyExists { // The restore has changed its size.
+		handle := disks.Handle(poolNameForClass(a.class), request.Name)
+		if gone, err := c.deleteVolumeIfNeverUsed(ctx, node, handle); gone || err != nil {
+			return restorePollInterval, runtime.Silent(err)
+		}
 	}
 	switch {
 	case err == nil:
@@ -149,8 +164,12 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 
 // createPV creates the PV of a new volume once the volume has its data.
 func (c *controller) createPV(ctx context.Context, key string, a claimState, node string, created *csi.Volume) (time.Duration, error) {
-	if a.restore != nil && !c.fill(key, a, node, created) {
-		return restorePollInterval, nil
+	if a.restore != nil {
+		c.noteIfUnfilled(ctx, key, a, node, created)
+		if !c.fill(key, a, node, created) {
+			return restorePollInterval, nil
+		}
+		c.setUnfilled(key, false) // The PV may exist from now on, even if the request fails.
 	}
 	v := persistentVolume(a, node, created)
 	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, v, metav1.CreateOptions{})
@@ -170,7 +189,12 @@ func (c *controller) createPV(ctx context.Context, key string, a claimState, nod
 // handleCreateVolumeRefusal handles a node's refusal to create the volume. An earlier request, possibly from another leader, may
 // have created one there, so the next attempt uses a new name to keep the two apart.
 func (c *controller) handleCreateVolumeRefusal(ctx context.Context, a claimState, node string, err error) (time.Duration, error) {
-	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err))
+	message := errorMessage(err)
+	if a.restore != nil && a.volumeBytes() > a.restore.Source.CapacityBytes {
+		message += fmt.Sprintf("; the restore asks for %s instead of the old %s: to choose a size, run %s",
+			disks.Bytes(a.volumeBytes()), disks.Bytes(a.restore.Source.CapacityBytes), a.restore.CommandWithSize())
+	}
+	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", message)
 	if isInvalidRequest(err) || a.source != nil || node == cephLocation {
 		return recheckInterval, nil
 	}
@@ -188,7 +212,7 @@ func (c *controller) reschedule(ctx context.Context, key string, a claimState, w
 	node := a.claim.Annotations[volume.AnnSelectedNode]
 	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", why+"; selecting another node")
 	if a.selectedNode != nil {
-		if err := c.createPlaceholderPV(ctx, a.claim, a.class, node); err != nil {
+		if err := c.createPlaceholderPV(ctx, a.claim, a.class, node, placeholderClaimUID); err != nil {
 			return err
 		}
 	}
@@ -201,9 +225,9 @@ func (c *controller) reschedule(ctx context.Context, key string, a claimState, w
 
 // createPlaceholderPV creates a PV without a PVC for a volume that a node may have created, so that the volume is deleted
 // as soon as the node responds.
-func (c *controller) createPlaceholderPV(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) error {
+func (c *controller) createPlaceholderPV(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string, uid types.UID) error {
 	v := persistentVolume(claimState{claim: claim, class: class}, node, &csi.Volume{VolumeId: disks.Handle(poolNameForClass(class), volumeName(claim))})
-	v.Spec.ClaimRef.UID = placeholderClaimUID
+	v.Spec.ClaimRef.UID = uid
 	v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	if _, err := c.client.CoreV1().PersistentVolumes().Create(ctx, v, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("create a placeholder PV for the possible leftover volume of PVC %s/%s on node %s: %w", claim.Namespace, claim.Name, node, err)
@@ -235,10 +259,11 @@ func (c *controller) selectNode(ctx context.Context, claim *corev1.PersistentVol
 const reservedParameterPrefix = "csi.storage.k8s.io/"
 
 func newCreateVolumeRequest(a claimState, node, cluster string) *csi.CreateVolumeRequest {
+	fsType := cmp.Or(a.restoreFSType, a.class.Parameters[disks.ParameterFSType])
 	r := &csi.CreateVolumeRequest{
 		Name:               volumeName(a.claim),
 		CapacityRange:      &csi.CapacityRange{RequiredBytes: a.claim.Spec.Resources.Requests.Storage().Value(), LimitBytes: a.claim.Spec.Resources.Limits.Storage().Value()},
-		VolumeCapabilities: []*csi.VolumeCapability{csiVolumeCapability(a.claim.Spec.VolumeMode, a.class.Parameters[disks.ParameterFSType], a.class.MountOptions)},
+		VolumeCapabilities: []*csi.VolumeCapability{csiVolumeCapability(a.claim.Spec.VolumeMode, fsType, a.class.MountOptions)},
 		Parameters:         map[string]string{},
 		AccessibilityRequirements: &csi.TopologyRequirement{
 			Requisite: []*csi.Topology{{Segments: map[string]string{disks.TopologyKey: node}}},
@@ -254,7 +279,7 @@ func newCreateVolumeRequest(a claimState, node, cluster string) *csi.CreateVolum
 	r.Parameters[disks.ParameterCluster], r.Parameters[disks.ParameterNamespace], r.Parameters[disks.ParameterClaim] = cluster, a.claim.Namespace, a.claim.Name
 	switch {
 	case a.restore != nil:
-		r.CapacityRange = &csi.CapacityRange{RequiredBytes: max(r.CapacityRange.RequiredBytes, a.restore.Source.CapacityBytes)}
+		r.CapacityRange = &csi.CapacityRange{RequiredBytes: a.volumeBytes()}
 	case a.source == nil:
 	case a.source.snapshotHandle != "":
 		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: a.source.snapshotHandle}}}

@@ -2,6 +2,7 @@ package diskprovisioner
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"fmt"
 	"slices"
@@ -9,7 +10,10 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/component-helpers/storage/volume"
 
+	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephnode"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
@@ -54,7 +58,96 @@ func (c *controller) fill(key string, a claimState, location string, created *cs
 	if a.restore.Error != "" {
 		c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", describeRestore(a.restore))
 	}
-	return c.restorer.Fill(a.claim, driverAt(location), node, created.GetVolumeId())
+	return c.restorer.Fill(a.claim, restoreclaim.Volume{
+		Driver: driverAt(location), Node: node, Handle: created.GetVolumeId(), Bytes: created.GetCapacityBytes(),
+	})
+}
+
+// fileSystemForRestore returns the file system to request for a restored volume, or "" for the node's default. A class that
+// names none keeps the old one where possible, because they differ in their limits for files, links and attributes.
+func (c *controller) fileSystemForRestore(ctx context.Context, a claimState, node string) (string, error) {
+	if fsType := a.class.Parameters[disks.ParameterFSType]; fsType != "" {
+		return fsType, nil
+	}
+	saved := a.restore.Source.Footprint.FSType
+	optionsMayDiffer := len(a.class.MountOptions) > 0 && a.class.Name != a.restore.Source.StorageClass
+	if saved == "" || optionsMayDiffer || a.class.Parameters["fstype"] != "" {
+		return "", nil
+	}
+	if node == cephLocation {
+		if poolNameForClass(a.class) == cephapi.Shared || saved == "btrfs" {
+			return "", nil
+		}
+		return saved, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
+	defer cancel()
+	pools, err := c.nodeClient.Pools(ctx, node)
+	if err != nil {
+		return "", err
+	}
+	if !slices.ContainsFunc(pools, func(p disks.Pool) bool {
+		return p.Name == poolNameForClass(a.class) && slices.Contains(p.FSTypes, saved)
+	}) {
+		return "", nil
+	}
+	return saved, nil
+}
+
+// volumeBytes returns the size of the volume to create for a PVC.
+func (a claimState) volumeBytes() int64 {
+	requested := a.claim.Spec.Resources.Requests.Storage().Value()
+	if a.restore == nil {
+		return requested
+	}
+	fsType := cmp.Or(a.restoreFSType, a.class.Parameters[disks.ParameterFSType], disks.FileSystems[0])
+	if isCephClass(a.class) && poolNameForClass(a.class) == cephapi.Shared { // Its quota counts neither blocks nor inodes.
+		fsType = ""
+	}
+	return max(requested, a.restore.VolumeBytes(fsType))
+}
+
+// noteIfUnfilled records that the volume of a restore does not have all its data yet. No pod can use it then, until this
+// leader creates its PV. It asks before the first job, and during a job, because LVM knows only once the job has begun.
+func (c *controller) noteIfUnfilled(ctx context.Context, key string, a claimState, node string, created *csi.Volume) {
+	c.mu.Lock()
+	attempt := c.attemptsByClaim[key]
+	c.mu.Unlock()
+	if attempt.wasUnfilled || attempt.filling != nil && a.restore.Phase != sitebackup.PhaseRunning {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
+	defer cancel()
+	volumes, _ := c.nodeClient.Volumes(ctx, node) // Without the answer, a volume that has data is kept.
+	c.setUnfilled(key, slices.ContainsFunc(volumes, func(v disks.VolumeInfo) bool { return v.Handle == created.GetVolumeId() && v.Blank }))
+}
+
+func (c *controller) setUnfilled(key string, wasUnfilled bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	attempt := c.attemptsByClaim[key]
+	attempt.wasUnfilled = wasUnfilled
+	c.attemptsByClaim[key] = attempt
+}
+
+// adoptRestore remembers the volume that an earlier leader may have created for a PVC that is being deleted.
+func (c *controller) adoptRestore(claim *corev1.PersistentVolumeClaim) {
+	if restoreclaim.Token(claim) == "" || claim.Spec.VolumeName != "" {
+		return
+	}
+	class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim))
+	if err != nil || !isOwnDriver(class.Provisioner) {
+		return
+	}
+	node := claim.Annotations[volume.AnnSelectedNode]
+	if isCephClass(class) {
+		node = cephLocation
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if key := claim.Namespace + "/" + claim.Name; node != "" && c.attemptsByClaim[key].claim == nil {
+		c.attemptsByClaim[key] = provisionAttempt{claim: claim, class: class, node: node, startedAt: c.clock.Now()}
+	}
 }
 
 // nodeToFillCeph returns the node that fills a volume on Ceph, or "". It prefers the PVC's selected node, which may be nil, and
@@ -75,11 +168,16 @@ func (c *controller) nodeToFillCeph(selected *corev1.Node, current string, justF
 	return cmp.Or(cephnode.PickClient(others, rand.Text()), cephnode.PickClient(nodes, current))
 }
 
-// volumeBeingFilled returns the volume of the PVC's current attempt, or nil if the node has not created it yet.
-func (c *controller) volumeBeingFilled(key string) *csi.Volume {
+// volumeBeingFilled returns the volume of the PVC's current attempt, or nil if the node has not created it yet, or if the
+// restore has changed its size since.
+func (c *controller) volumeBeingFilled(key string, restore *sitebackup.Restore) *csi.Volume {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.attemptsByClaim[key].filling
+	filling := c.attemptsByClaim[key].filling
+	if restore != nil && filling.GetCapacityBytes() < restore.SizeBytes {
+		return nil
+	}
+	return filling
 }
 
 func describeRestore(r *sitebackup.Restore) string {

@@ -2,13 +2,17 @@ package diskprovisioner
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
@@ -19,18 +23,20 @@ type fakeRestorer struct {
 	// driver and node are those of the last call of Fill.
 	driver, node string
 	// failure is the error of the last job.
-	failure string
+	failure   string
+	source    sitebackup.Volume
+	sizeBytes int64
 }
 
 func (r *fakeRestorer) Find(claim *corev1.PersistentVolumeClaim) (sitebackup.Restore, error) {
 	if restoreclaim.Token(claim) != "token" {
 		return sitebackup.Restore{}, errors.New("no restore was started")
 	}
-	return sitebackup.Restore{Set: "one", Phase: sitebackup.PhaseWaiting, Error: r.failure}, nil
+	return sitebackup.Restore{Set: "one", Phase: sitebackup.PhaseWaiting, Error: r.failure, Source: r.source, SizeBytes: r.sizeBytes}, nil
 }
 
-func (r *fakeRestorer) Fill(_ *corev1.PersistentVolumeClaim, driver, node, _ string) bool {
-	r.driver, r.node = driver, node
+func (r *fakeRestorer) Fill(_ *corev1.PersistentVolumeClaim, v restoreclaim.Volume) bool {
+	r.driver, r.node = v.Driver, v.Node
 	return r.complete
 }
 
@@ -80,6 +86,84 @@ func TestRestore_FreesVolumeOfTerminatingPVC(t *testing.T) {
 	claim.DeletionTimestamp = new(metav1.Now())
 	if pv := f.reconcileAndExpectPVs(1)[0]; !isPlaceholder(&pv) {
 		t.Errorf("got a PV for %v, want a placeholder", pv.Spec.ClaimRef)
+	}
+}
+
+// The node can finish the restore just as the PVC is deleted, and then no longer calls the volume untouched.
+func TestRestore_DeletesFilledVolumeOfDeletedPVC(t *testing.T) {
+	f, claim := newRestoreFixture(t, "token")
+	f.volumes = []disks.VolumeInfo{{Handle: "default/pvc-x", Blank: true}}
+	f.reconcileAndExpectPVs(0)
+	claim.DeletionTimestamp = new(metav1.Now())
+	pv := f.reconcileAndExpectPVs(1)[0]
+	pv.Status.Phase = corev1.VolumeReleased
+	_, err := f.cluster.CoreV1().PersistentVolumes().UpdateStatus(t.Context(), &pv, metav1.UpdateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.addToCaches(&pv)
+	isDeleted := false
+	f.onCSICall = func(method string, _ proto.Message) error {
+		if isDeleted = method == "DeleteVolume"; !isDeleted {
+			return status.Error(codes.AlreadyExists, "the volume may have been written to")
+		}
+		return nil
+	}
+	if f.reconcile(pv.Name); !isDeleted {
+		t.Error("the volume was kept, want it deleted")
+	}
+}
+
+func TestRestore_NewLeaderFreesVolumeOfDeletedPVC(t *testing.T) {
+	f := newFixture(t, map[string]int64{"a": 100 * mib})
+	claim := newTestPVC("x", "")
+	claim.Spec.StorageClassName, claim.DeletionTimestamp = new("local"), new(metav1.Now())
+	restoreclaim.SetSource(claim, "token", "a")
+	f.addToCaches(claim)
+	if pv := f.reconcileAndExpectPVs(1)[0]; !isPlaceholder(&pv) || nodeNameForPV(&pv) != "a" {
+		t.Errorf("got a PV for %v, want a placeholder on the node a", pv.Spec.ClaimRef)
+	}
+}
+
+func TestRestore_VolumeHasRoomAndOldFileSystem(t *testing.T) {
+	for name, c := range map[string]struct {
+		offered []string
+		want    string
+	}{
+		"the node has it":   {offered: []string{"ext4", "xfs"}, want: "xfs"},
+		"the node lacks it": {offered: []string{"ext4"}, want: ""},
+	} {
+		f, _ := newRestoreFixture(t, "token")
+		f.pools = []disks.Pool{{Name: disks.DefaultPool, FSTypes: c.offered}}
+		f.restorer.source.CapacityBytes = 320 * mib
+		f.restorer.source.Footprint = sitebackup.Footprint{FSType: "xfs", Bytes: 400 * mib, UsedBytes: 150 * mib, Inodes: 5}
+		f.reconcileAndExpectPVs(0)
+		if size, fsType := f.created.CapacityRange.RequiredBytes, f.created.VolumeCapabilities[0].GetMount().FsType; size < 500*mib || fsType != c.want {
+			t.Errorf("%s: got a request for %d bytes of %q, want room for 400 MiB of files and %q", name, size, fsType, c.want)
+		}
+	}
+}
+
+func TestRestore_ReplacesVolumeThatWasTooSmall(t *testing.T) {
+	f, _ := newRestoreFixture(t, "token")
+	f.reconcileAndExpectPVs(0)
+	f.restorer.sizeBytes = 20 * mib
+	var calls []string
+	f.onCSICall = func(method string, answer proto.Message) error {
+		if calls = append(calls, method); len(calls) == 1 {
+			return status.Error(codes.AlreadyExists, "the volume does not match the request")
+		}
+		if response, ok := answer.(*csi.CreateVolumeResponse); ok {
+			response.Volume = &csi.Volume{VolumeId: "default/pvc-x", CapacityBytes: f.created.CapacityRange.RequiredBytes}
+		}
+		return nil
+	}
+	f.reconcileAndExpectPVs(0)
+	f.reconcileAndExpectPVs(0)
+	f.restorer.complete = true
+	size := f.reconcileAndExpectPVs(1)[0].Spec.Capacity.Storage().Value()
+	if want := []string{"CreateVolume", disks.DeleteUntouched, "CreateVolume"}; !slices.Equal(calls, want) || size != 20*mib {
+		t.Errorf("got the calls %v and a PV of %d bytes, want %v and 20 MiB", calls, size, want)
 	}
 }
 

@@ -89,7 +89,10 @@ func (d *Driver) Volumes() (out disks.Volumes) {
 			if v.Name == disks.ProbeVolume {
 				continue
 			}
-			out.Volumes = append(out.Volumes, disks.VolumeInfo{Handle: disks.Handle(pool, v.Name), Size: v.Size, FSType: v.FSType, Created: v.Created, Owner: v.Owner, Blank: v.Blank})
+			out.Volumes = append(out.Volumes, disks.VolumeInfo{
+				Handle: disks.Handle(pool, v.Name), Size: v.Size, FSType: v.FSType, Created: v.Created, Owner: v.Owner,
+				Blank: v.Blank, Restoring: v.Restoring,
+			})
 		}
 	}
 	slices.SortFunc(out.Volumes, func(a, b disks.VolumeInfo) int { return strings.Compare(a.Handle, b.Handle) })

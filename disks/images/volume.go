@@ -129,7 +129,7 @@ func (p *Pool) Volume(name string) (disks.Volume, error) {
 
 func (m imageMetadata) toVolume(name string, size int64) disks.Volume {
 	return disks.Volume{Name: name, Size: size, FSType: m.FSType, From: m.From, Created: m.Created, Owner: m.Owner,
-		Blank: m.Fill == backuppool.FillStarted || m.neverWritten && m.From == (disks.Source{})}
+		Blank: m.Fill == backuppool.FillStarted || m.neverWritten && m.From == (disks.Source{}), Restoring: m.Fill == backuppool.FillStarted}
 }
 
 // Create creates a volume.

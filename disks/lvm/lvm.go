@@ -231,7 +231,7 @@ func (s volumeGroupState) findLV(name string) (logicalVolume, bool) {
 
 func (v logicalVolume) toVolume() disks.Volume {
 	return disks.Volume{Name: strings.TrimPrefix(v.name, volumePrefix), Size: v.size, FSType: v.fs, From: v.source, Created: v.created, Owner: v.owner,
-		Blank: v.fill == backuppool.FillStarted}
+		Blank: v.fill == backuppool.FillStarted, Restoring: v.fill == backuppool.FillStarted}
 }
 
 func (v logicalVolume) toSnapshot() disks.Snapshot {

@@ -17,12 +17,27 @@ const MissingData = "missing-from-backup"
 // AttemptAnnotation holds a number that the provisioner appends to the name of a PVC's new volume.
 const AttemptAnnotation = "disks.tripod.dev/attempt"
 
+// VolumeName returns the name of the volume and the PV that the provisioner creates in a PVC's current attempt.
+func VolumeName(claim metav1.Object) string {
+	name := "pvc-" + string(claim.GetUID())
+	if n := claim.GetAnnotations()[AttemptAnnotation]; n != "" {
+		name += "-" + n
+	}
+	return name
+}
+
 // Restorer fills volumes for the provisioner. Its methods do not wait for a node or the destination.
 type Restorer interface {
 	// Find returns the record that permits the PVC to be filled, or an error that says why there is none.
 	Find(*corev1.PersistentVolumeClaim) (sitebackup.Restore, error)
 	// Fill starts to fill the PVC's new volume when an attempt is due, and reports whether its data is complete.
-	Fill(claim *corev1.PersistentVolumeClaim, driver, node, handle string) (complete bool)
+	Fill(*corev1.PersistentVolumeClaim, Volume) (complete bool)
+}
+
+// Volume is the new volume of a restore, and the node that fills it.
+type Volume struct {
+	Driver, Node, Handle string
+	Bytes                int64
 }
 
 // Token returns the token of the restore that a PVC refers to, or "". A PVC keeps it after it is bound.

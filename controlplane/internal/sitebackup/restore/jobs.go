@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
@@ -23,7 +24,10 @@ const (
 )
 
 // jobTarget identifies a restore and the volume that it fills.
-type jobTarget struct{ token, driver, node, handle string }
+type jobTarget struct {
+	token string
+	restoreclaim.Volume
+}
 
 // job is one attempt to fill a volume.
 type job struct {
@@ -58,7 +62,7 @@ func (m *Manager) Find(claim *corev1.PersistentVolumeClaim) (r sitebackup.Restor
 }
 
 // Fill implements restoreclaim.Restorer.
-func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, driver, node, handle string) bool {
+func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, volume restoreclaim.Volume) bool {
 	if !m.commands.TryLock() { // No job may start while a command changes its record. The provisioner asks again.
 		return false
 	}
@@ -69,10 +73,13 @@ func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, driver, node, handle
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := &job{jobTarget: jobTarget{r.Token, driver, node, handle}, attempt: 1, ended: make(chan struct{})}
+	next := &job{jobTarget: jobTarget{token: r.Token, Volume: volume}, attempt: 1, ended: make(chan struct{})}
 	last := m.jobs[r.Claim]
-	if last != nil && !last.isRunning() && driver == cephapi.Driver {
-		last.node = node // The delay and the limit of attempts also apply across nodes.
+	if last != nil && !last.isRunning() && volume.Driver == cephapi.Driver {
+		last.Node = volume.Node // The delay and the limit of attempts also apply across nodes.
+	}
+	if last != nil && !last.isRunning() && !last.complete {
+		last.Bytes = volume.Bytes // They also apply when a volume is enlarged.
 	}
 	switch {
 	case last == nil:
@@ -87,7 +94,7 @@ func (m *Manager) Fill(claim *corev1.PersistentVolumeClaim, driver, node, handle
 	default:
 		next.attempt = last.attempt + 1
 	}
-	if m.hasFreeSlot(node) {
+	if m.hasFreeSlot(volume.Node) {
 		ctx, cancel := context.WithCancel(m.term)
 		m.jobs[r.Claim], next.cancel = next, cancel
 		go m.run(ctx, r, next)
@@ -100,7 +107,7 @@ func (m *Manager) hasFreeSlot(node string) bool {
 	total, onNode := 0, 0
 	for _, j := range m.jobs {
 		if j.isRunning() {
-			if total++; j.node == node {
+			if total++; j.Node == node {
 				onNode++
 			}
 		}
@@ -111,8 +118,11 @@ func (m *Manager) hasFreeSlot(node string) bool {
 func (m *Manager) run(ctx context.Context, r sitebackup.Restore, j *job) {
 	defer close(j.ended)
 	defer j.cancel()
+	var nextSize int64
 	store := func(phase sitebackup.Phase, progress sitebackup.Progress, message string) {
-		err := m.update(ctx, r, func(r *sitebackup.Restore) { r.Phase, r.Progress, r.Error = phase, progress, message })
+		err := m.update(ctx, r, func(r *sitebackup.Restore) {
+			r.Phase, r.Progress, r.Error, r.SizeBytes = phase, progress, message, max(r.SizeBytes, nextSize)
+		})
 		if err != nil && ctx.Err() == nil {
 			m.log.Warn("cannot store the state of a volume restore", "pvc", r.Key(), "error", err)
 		}
@@ -120,18 +130,31 @@ func (m *Manager) run(ctx context.Context, r sitebackup.Restore, j *job) {
 	size := r.Source.Data.Bytes
 	store(sitebackup.PhaseRunning, sitebackup.Progress{TotalBytes: size}, r.Error)
 	var lastStored time.Time
-	request := sitebackup.Job{Driver: j.driver, Restore: &sitebackup.RestoreJob{Handle: j.handle, Block: r.Source.Block, Data: r.Source.Data}}
-	err := m.sets.runJob(ctx, j.node, request, func(progress sitebackup.Progress) {
+	request := sitebackup.Job{Driver: j.Driver, Restore: &sitebackup.RestoreJob{Handle: j.Handle, Block: r.Source.Block, Data: r.Source.Data}}
+	err := m.sets.runJob(ctx, j.Node, request, func(progress sitebackup.Progress) {
 		if progress.Bytes > 0 && time.Since(lastStored) >= progressInterval {
 			store(sitebackup.PhaseRunning, progress, "")
 			lastStored = time.Now()
 		}
 	})
 	j.complete, j.retryAt = err == nil, time.Now().Add(min(firstRetryDelay<<min(j.attempt-1, maxAttempts), maxRetryDelay))
+	tooSmall, isTooSmall := errors.AsType[*sitebackup.TooSmallError](err)
+	if isTooSmall {
+		nextSize = tooSmall.NextSize(j.Bytes)
+	}
 	switch {
 	case err == nil:
 		store(sitebackup.PhaseSucceeded, sitebackup.Progress{Bytes: size, TotalBytes: size}, "")
 	case ctx.Err() != nil:
+	case nextSize > 0 && j.attempt < maxAttempts:
+		message := fmt.Sprintf("the files do not fit into %s; retrying with %s. To choose a size, run %s",
+			disks.Bytes(j.Bytes), disks.Bytes(nextSize), r.CommandWithSize())
+		store(sitebackup.PhaseWaiting, sitebackup.Progress{}, message)
+	case nextSize > 0:
+		store(sitebackup.PhaseFailed, sitebackup.Progress{}, fmt.Sprintf("%.1000s; for more than %s, run %s", err, disks.Bytes(j.Bytes), r.CommandWithSize()))
+	case isTooSmall:
+		advice := "a larger volume would not help: delete the PVC, and restore it with a --storage-class that has the old file system"
+		store(sitebackup.PhaseFailed, sitebackup.Progress{}, fmt.Sprintf("%.1000s; %s", err, advice))
 	case j.attempt >= maxAttempts, errors.Is(err, restic.ErrDamaged):
 		store(sitebackup.PhaseFailed, sitebackup.Progress{}, fmt.Sprintf("%.1000s; run the restore again, or delete the PVC and restore another set", err))
 	default:

@@ -37,7 +37,7 @@ type fakeSets struct{ results chan error }
 
 func (fakeSets) withSet(_ context.Context, id string, use func(sitebackup.SetInfo) error) error {
 	saved := sitebackup.VolumeResult{Outcome: sitebackup.Saved, Data: sitebackup.Data{Snapshot: id}}
-	return use(sitebackup.SetInfo{Set: sitebackup.Set{ID: id, Volumes: []sitebackup.Volume{{Claim: dataClaim, VolumeResult: saved}}}})
+	return use(sitebackup.SetInfo{Set: sitebackup.Set{ID: id, Volumes: []sitebackup.Volume{{Claim: dataClaim, CapacityBytes: 64 << 20, VolumeResult: saved}}}})
 }
 
 func (fakeSets) dumpSnapshot(_ context.Context, _ string, w io.Writer) error {
@@ -61,6 +61,8 @@ type fixture struct {
 	claim   *corev1.PersistentVolumeClaim
 	results chan error
 	endTerm context.CancelFunc
+	// volumeBytes is the size that poll reports.
+	volumeBytes int64
 }
 
 // withRestore runs a test in simulated time, with a restore from the set "one" and its PVC.
@@ -115,7 +117,7 @@ func advance(d time.Duration) {
 // poll acts as the provisioner, and checks the result and the stored phase. The phase of a deleted record is empty.
 func (f *fixture) poll(handle string, complete bool, phase sitebackup.Phase) {
 	f.t.Helper()
-	got := f.Fill(f.claim, disks.Driver, "a", handle)
+	got := f.Fill(f.claim, restoreclaim.Volume{Driver: disks.Driver, Node: "a", Handle: handle, Bytes: f.volumeBytes})
 	synctest.Wait()
 	if r, _ := f.Find(f.claim); got != complete || r.Phase != phase {
 		f.t.Fatalf("got complete=%v in phase %q, want %v in %q", got, r.Phase, complete, phase)
@@ -164,7 +166,7 @@ func TestFind_RequiresNamespaceNameAndToken(t *testing.T) {
 		} {
 			claim := f.claim.DeepCopy()
 			edit(claim)
-			f.Fill(claim, disks.Driver, "a", "v")
+			f.Fill(claim, restoreclaim.Volume{Driver: disks.Driver, Node: "a", Handle: "v"})
 			synctest.Wait()
 			if _, err := f.Find(claim); err == nil || f.endJob(nil) {
 				t.Errorf("a PVC with another %s was accepted", field)
@@ -191,10 +193,59 @@ func TestFill_RetriesUnlessTheDataIsDamaged(t *testing.T) {
 	}
 }
 
+func TestFill_EnlargesAVolumeThatWasTooSmall(t *testing.T) {
+	withRestore(t, func(t *testing.T, f *fixture) {
+		tooSmall := &sitebackup.TooSmallError{Err: restic.ErrNoSpace, AtMost: sitebackup.Footprint{FSType: "xfs", Bytes: 1 << 50}}
+		f.volumeBytes = 64 << 20
+		for range maxAttempts {
+			f.poll("v", false, sitebackup.PhaseRunning)
+			f.endJob(tooSmall)
+			r, err := f.Find(f.claim)
+			f.must(err)
+			if got := r.VolumeBytes("xfs"); got != 2*f.volumeBytes || !strings.Contains(r.Error, "--pvc data --to data --size") {
+				t.Fatalf("got %d bytes and %q after %d bytes, want twice the size and the command", got, r.Error, f.volumeBytes)
+			}
+			f.volumeBytes *= 2
+			advance(maxRetryDelay)
+		}
+		f.poll("v", false, sitebackup.PhaseFailed)
+		if again, err := f.request("one", dataClaim); err != nil || again[0].SizeBytes != f.volumeBytes {
+			t.Errorf("got %+v, %v, want the repeated restore to keep the size", again, err)
+		}
+	})
+}
+
+func TestFill_StopsIfALargerVolumeCannotHelp(t *testing.T) {
+	withRestore(t, func(t *testing.T, f *fixture) {
+		f.volumeBytes = 64 << 20
+		f.poll("v", false, sitebackup.PhaseRunning)
+		f.endJob(&sitebackup.TooSmallError{Err: restic.ErrNoSpace, AtMost: sitebackup.Footprint{FSType: "ext4", Bytes: 1 << 20, Inodes: 2}})
+		f.poll("v", false, sitebackup.PhaseFailed)
+	})
+}
+
+func TestStart_SizeReplacesThatOfARunningRestore(t *testing.T) {
+	withRestore(t, func(t *testing.T, f *fixture) {
+		request := func(size int64) error {
+			target := sitebackup.RestoreTarget{From: dataClaim, To: dataClaim, SizeBytes: size}
+			_, err := f.start(t.Context(), sitebackup.RestoreRequest{Set: "one", Targets: []sitebackup.RestoreTarget{target}})
+			return err
+		}
+		f.poll("v", false, sitebackup.PhaseRunning)
+		if err := request(1 << 20); err == nil || !strings.Contains(err.Error(), "64Mi") {
+			t.Errorf("got %v, want a refusal that names the old size", err)
+		}
+		f.must(request(1 << 30))
+		if r, err := f.Find(f.claim); err != nil || r.VolumeBytes("ext4") != 1<<30 || f.endJob(nil) {
+			t.Errorf("got %+v, %v, want the new size and no job for the old one", r, err)
+		}
+	})
+}
+
 func TestFill_CountsAttemptsOnCephAcrossNodes(t *testing.T) {
 	withRestore(t, func(t *testing.T, f *fixture) {
 		for attempt := range maxAttempts {
-			f.Fill(f.claim, cephapi.Driver, strconv.Itoa(attempt), "v")
+			f.Fill(f.claim, restoreclaim.Volume{Driver: cephapi.Driver, Node: strconv.Itoa(attempt), Handle: "v"})
 			synctest.Wait()
 			f.endJob(errors.New("no kernel module"))
 			advance(maxRetryDelay)

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -57,8 +58,11 @@ func (m *Manager) recordFor(ctx context.Context, set sitebackup.Set, target site
 	if len(validation.IsDNS1123Label(to.Namespace))+len(validation.IsDNS1123Subdomain(to.Name)) > 0 {
 		return r, false, fmt.Errorf("%q is not a valid name for a PVC", to.Key())
 	}
-	r = sitebackup.Restore{Claim: to, Token: strings.ToLower(rand.Text()), Set: set.ID, Phase: sitebackup.PhaseWaiting}
+	r = sitebackup.Restore{Claim: to, Token: strings.ToLower(rand.Text()), Set: set.ID, Phase: sitebackup.PhaseWaiting, SizeBytes: target.SizeBytes}
 	if r.Source, err = restoreclaim.SavedVolume(set, target.From); err != nil {
+		return r, false, err
+	}
+	if err := r.CheckSize(); err != nil {
 		return r, false, err
 	}
 	client, err := m.client()
@@ -83,6 +87,9 @@ func (m *Manager) recordFor(ctx context.Context, set sitebackup.Set, target site
 	case stored.Source.Data != r.Source.Data: // Its volume may already have that data.
 		return r, false, fmt.Errorf("PVC %s already exists and is being restored from PVC %s of set %s: repeat that restore, or delete the PVC first", to.Key(), stored.Source.Name, stored.Set)
 	case isStopped(stored):
+		r.SizeBytes = cmp.Or(r.SizeBytes, stored.SizeBytes)
+		return r, false, nil
+	case r.SizeBytes != 0 && r.SizeBytes != stored.SizeBytes && stored.Phase != sitebackup.PhaseSucceeded:
 		return r, false, nil
 	}
 	return stored, true, nil
