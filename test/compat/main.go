@@ -1,5 +1,5 @@
 // Command compat records what a release offers to other programs, as text files with one feature on each line:
-// the exported Go API, commands and flags, configuration keys, JSON output, exit codes, HTTP routes, metric names and
+// the API of the public Go packages, commands and flags, configuration keys, JSON output, exit codes, HTTP routes, metric names and
 // the fields of stored JSON. Its tests fail when the current source lacks a line that is recorded in testdata.
 // Additions pass. The tests named TestManual_* generate the manual's command, configuration and metrics references
 // from the same data.
@@ -12,8 +12,10 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // A compatibilitySurface is one kind of thing that a release offers. It is recorded in the file NAME.txt.
@@ -34,6 +36,9 @@ var surfaces = []compatibilitySurface{
 	{"metrics", metricNames},
 	{"stored-fields", storedFields},
 }
+
+// publicPackages are the Go packages that the manual offers to other programs.
+var publicPackages = []string{"etcdapi", "raftfsm", "scheduling", "store"}
 
 func main() {
 	if len(os.Args) != 3 {
@@ -63,6 +68,9 @@ func recordReleaseFeatures(source, output string) error {
 		found, err := s.listFeatures(tree, nil)
 		if err != nil {
 			return fmt.Errorf("list %s: %w", s.name, err)
+		}
+		if s.name == "go-api" {
+			maps.DeleteFunc(found, func(f feature, _ bool) bool { return !slices.Contains(publicPackages, f.section) })
 		}
 		if err := os.WriteFile(filepath.Join(output, s.name+".txt"), []byte(found.String()), 0o644); err != nil {
 			return err

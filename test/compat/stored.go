@@ -51,6 +51,12 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"sets/ID.json with its set": {"internal/sitebackup", "Set"},
 	"tripod-root-1":             {"internal/sitebackup/restic", "rootMetadata"},
 
+	"tripod/captures":          {"internal/ceph", "CaptureRecord"},
+	"tripod/owner":             {"internal/ceph", "OwnerRecord"},
+	"tripod/snapshots":         {"internal/ceph", "SnapshotRecord"},
+	"tripod/volumes":           {"internal/ceph", "VolumeRecord"},
+	"/run/tripod-ceph/ID.json": {"noded/internal/ceph", "attachment"},
+
 	".told":                {"applications", "ledger"},
 	"KIND.jsonl":           {"controlplane/internal/diagnostics/timeline", "Entry"},
 	"authorities.json":     {"pki", "[]Generation"},
