@@ -34,6 +34,7 @@ var (
 		"admission.json":      "a temporary file of the API server",
 		"backup-site":         "the temporary files of a running backup",
 		"/etc/ceph/ceph.conf": "Ceph's",
+		"bcrypt.py":           "an empty Python module for the manager of Ceph",
 		"boot_id":             "the kernel's",
 		"config.json":         "the operator's registry credentials",
 		"pulled.json":         "a temporary file",
@@ -59,7 +60,7 @@ func TestStoredFormats_ReleasedNamesAreListed(t *testing.T) {
 	listed := listedFormats(checkout(t)[storePage])
 	testrelease.Each(t, func(t *testing.T, host testrelease.Host) {
 		for _, name := range slices.Concat(host.Files(), slices.Collect(maps.Keys(host.Values("/tripod/")))) {
-			if !listed.has(name) {
+			if notStored[path.Base(name)] == "" && !listed.has(name) {
 				t.Errorf("%s has no numbered row for %s", storePage, name)
 			}
 		}

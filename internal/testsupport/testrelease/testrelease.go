@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,10 +26,26 @@ type Host struct {
 	t *testing.T
 	// Root stands for the host's root directory. PeerDir and NodeDir are the daemons' state directories in it.
 	Root, PeerDir, NodeDir string
+	// OutsideDir has what the release stored elsewhere: a backup destination with its recovery key, and the keys in Ceph.
+	OutsideDir string
 }
+
+// releasesBefore020 have no backups, Ceph or DNS settings.
+var releasesBefore020 = []string{"29571a3"}
 
 // Each runs a subtest for each recorded release.
 func Each(t *testing.T, test func(*testing.T, Host)) {
+	t.Helper()
+	eachExcept(t, nil, test)
+}
+
+// EachSince020 runs a subtest for each recorded release from 0.2.0 on.
+func EachSince020(t *testing.T, test func(*testing.T, Host)) {
+	t.Helper()
+	eachExcept(t, releasesBefore020, test)
+}
+
+func eachExcept(t *testing.T, omitted []string, test func(*testing.T, Host)) {
 	t.Helper()
 	prerequisite.Programs(t, "tar", "gzip")
 	dir, err := os.Getwd()
@@ -36,16 +53,18 @@ func Each(t *testing.T, test func(*testing.T, Host)) {
 	for ; err == nil && len(archives) == 0 && dir != "/"; dir = filepath.Dir(dir) {
 		archives, err = filepath.Glob(filepath.Join(dir, "test/upgrade/stored/hosts/testdata/*.tar.gz"))
 	}
+	release := func(archive string) string { return strings.TrimSuffix(filepath.Base(archive), ".tar.gz") }
+	archives = slices.DeleteFunc(archives, func(archive string) bool { return slices.Contains(omitted, release(archive)) })
 	if len(archives) == 0 {
 		t.Fatalf("found no recorded release: %v", err)
 	}
 	for _, archive := range archives {
-		t.Run(strings.TrimSuffix(filepath.Base(archive), ".tar.gz"), func(t *testing.T) {
+		t.Run(release(archive), func(t *testing.T) {
 			root := t.TempDir()
 			if out, err := exec.Command("tar", "-xzf", archive, "--no-same-owner", "-C", root).CombinedOutput(); err != nil {
 				t.Fatalf("extract %s: %v: %s", archive, err, out)
 			}
-			test(t, Host{t, root, root + "/var/lib/controld", root + "/var/lib/noded"})
+			test(t, Host{t, root, root + "/var/lib/controld", root + "/var/lib/noded", root + "/captured"})
 		})
 	}
 }
@@ -72,6 +91,9 @@ func (h Host) Glob(pattern string) []string {
 func (h Host) Files() (paths []string) {
 	h.t.Helper()
 	h.Must(filepath.WalkDir(h.Root, func(path string, entry fs.DirEntry, err error) error {
+		if path == h.OutsideDir {
+			return fs.SkipDir
+		}
 		if err == nil && entry.Type().IsRegular() {
 			paths = append(paths, strings.TrimPrefix(path, h.Root))
 		}
@@ -108,6 +130,16 @@ func (h Host) Values(prefix string) map[string][]byte {
 		values[string(kv.Key)] = kv.Value
 	}
 	return values
+}
+
+// WantRecordsWhole fails the test unless the type T keeps every value of the store's JSON records with a prefix.
+func WantRecordsWhole[T any](h Host, prefix string) {
+	h.t.Helper()
+	for _, value := range h.Values(prefix) {
+		var record T
+		h.Must(json.Unmarshal(value, &record))
+		h.WantWhole(value, record)
+	}
 }
 
 // WantWhole fails the test unless the JSON encoding of loaded has every value of stored. It may have more fields.

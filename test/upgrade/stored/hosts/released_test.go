@@ -2,6 +2,7 @@ package hosts
 
 import (
 	"bytes"
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/sitedns"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -87,6 +89,18 @@ func TestReleasedCatalog_OpensWhole(t *testing.T) {
 			for key, value := range host.Values(prefix) {
 				host.WantWhole(value, catalog.Items[strings.TrimPrefix(key, prefix)])
 			}
+		}
+	})
+}
+
+func TestReleasedDNSSettings_OpenWhole(t *testing.T) {
+	testrelease.EachSince020(t, func(t *testing.T, host testrelease.Host) {
+		for _, stored := range [][]byte{host.Values("/tripod/dns")["/tripod/dns"], host.Read(host.NodeDir + "/dns-settings.json")} {
+			var record sitedns.Record
+			host.Must(json.Unmarshal(stored, &record))
+			settings, err := record.Open()
+			host.Must(err)
+			host.WantWhole(stored, sitedns.Record{Format: record.Format, Settings: settings})
 		}
 	})
 }
