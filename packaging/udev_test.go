@@ -41,6 +41,9 @@ func TestUdevRules_HideVolumesAndNothingElse(t *testing.T) {
 		{"{loop/backing_file}", "/srv/volumes/machine/disk", false},
 		{"{DM_LV_NAME}", "vol-pvc-0a1b", true},
 		{"{DM_LV_NAME}", "vol-root", false},
+		{"{pool_ns}", "pvc-0a1b", true},
+		{"{pool_ns}", "backup-x7", true},
+		{"{pool_ns}", "", false},
 	} {
 		if got := matches(c.key, c.value); got != c.want {
 			t.Errorf("%s %s: matched = %t, want %t", c.key, c.value, got, c.want)
