@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -258,4 +259,47 @@ func testMarkDead(t *testing.T, c *cephtest.Cluster) {
 	t.Logf("another node read the volume %v after the host froze", time.Since(began).Round(100*time.Millisecond))
 	wantShutOut(t, client, successor)
 	wantLastingBlocks(t, c, blocks+1)
+}
+
+func testSnapshotOfSilentNode(t *testing.T, c *cephtest.Cluster) {
+	ctx, pool, a := t.Context(), c.BlockPool, attachment("silent", "a")
+	must(t, pool.Create(ctx, a.Volume, mib, nil))
+	client := attach(t, pool, a)
+	must(t, client.write("before"))
+	must(t, client.signal(syscall.SIGSTOP))
+	snapshot := ceph.Snapshot{Volume: a.Volume, Name: "during"}
+	for _, err := range []error{pool.CreateSnapshot(ctx, snapshot), pool.Expand(ctx, a.Volume, 2*mib)} {
+		if err == nil || !strings.Contains(err.Error(), "the node a has the volume open") {
+			t.Errorf("got %v, want an error that names the silent node", err)
+		}
+	}
+	must(t, client.signal(syscall.SIGCONT))
+	must(t, client.write("after"))
+
+	// The lock of a node that has rebooted must not prevent a snapshot.
+	must(t, client.signal(syscall.SIGKILL))
+	must(t, c.Admin.Release(ctx, a, true))
+	must(t, pool.CreateSnapshot(ctx, snapshot))
+}
+
+// testShortEntry begins with the entry that an external cluster adds when it evicts a client.
+func testShortEntry(t *testing.T, c *cephtest.Cluster) {
+	const address = "127.0.0.1:0/5"
+	ctx, a, blocks := t.Context(), attachment("evicted", "a"), lastingBlocks(t, c)
+	wantEvicted := func(want bool) {
+		t.Helper()
+		if got, err := c.Admin.Evicted(ctx); err != nil || slices.Contains(got, a) != want {
+			t.Errorf("got the evicted attachments %v and error %v, want %v among them: %t", got, err, a, want)
+		}
+	}
+	must(t, c.BlockPool.Create(ctx, a.Volume, mib, nil))
+	access, err := c.BlockPool.Grant(ctx, a)
+	must(t, err)
+	must(t, access.Register(ctx, a, address))
+	wantEvicted(false)
+	c.Run(t, "ceph", "osd", "blocklist", "add", address, "3600")
+	wantEvicted(true)
+	must(t, c.BlockPool.Revoke(ctx, a.Volume, a.Is))
+	wantLastingBlocks(t, c, blocks+1)
+	wantEvicted(false)
 }

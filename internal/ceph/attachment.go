@@ -119,14 +119,19 @@ func (c Client) withdrawRights(ctx context.Context, volume string, match func(At
 // alternates between another daemon type and the capabilities there.
 func (c Client) createUser(ctx context.Context, a Attachment, monitor string, caps ...string) (Client, error) {
 	monitor += fmt.Sprintf(`, allow command "config-key set" with key prefix %q`, a.recordPrefix())
-	users, err := query[[]struct{ Key Key }](ctx, c, "ceph", append([]string{"auth", "get-or-create", "client." + a.user(), "mon", monitor}, caps...)...)
+	return c.ensureUser(ctx, a.user(), append([]string{"mon", monitor}, caps...)...)
+}
+
+// ensureUser creates a user unless it exists. caps alternates between a daemon type and the capabilities there.
+func (c Client) ensureUser(ctx context.Context, name string, caps ...string) (Client, error) {
+	users, err := query[[]struct{ Key Key }](ctx, c, "ceph", append([]string{"auth", "get-or-create", "client." + name}, caps...)...)
 	if err != nil {
-		return Client{}, fmt.Errorf("create the Ceph user %s: %w", a.user(), err)
+		return Client{}, fmt.Errorf("create the Ceph user %s: %w", name, err)
 	}
 	if len(users) != 1 {
-		return Client{}, fmt.Errorf("create the Ceph user %s: Ceph returned %d keys", a.user(), len(users))
+		return Client{}, fmt.Errorf("create the Ceph user %s: Ceph returned %d keys", name, len(users))
 	}
-	return Client{Monitors: c.Monitors, User: a.user(), Key: users[0].Key}, nil
+	return Client{Monitors: c.Monitors, User: name, Key: users[0].Key, CallTimeout: c.CallTimeout}, nil
 }
 
 func (c Client) deleteUser(ctx context.Context, a Attachment) error {

@@ -31,7 +31,7 @@ func (p BlockPool) Revoke(ctx context.Context, volume string, match func(Attachm
 		return err
 	}
 	path := p.path(volume, dataImage)
-	locks, err := query[[]struct{ ID, Locker, Address string }](ctx, p.Client, "rbd", "lock", "ls", path)
+	locks, err := query[[]imageLock](ctx, p.Client, "rbd", "lock", "ls", path)
 	for _, lock := range locks {
 		if slices.Contains(blocked, lock.Address) {
 			err = p.Client.rbd(ctx, "--rbd-blocklist-on-break-lock=false", "lock", "rm", path, lock.ID, lock.Locker)

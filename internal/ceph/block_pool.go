@@ -132,7 +132,8 @@ func (p BlockPool) Expand(ctx context.Context, volume string, size int64) error 
 	if current, err := p.Size(ctx, volume); err != nil || current >= size {
 		return err
 	}
-	if err := p.Client.rbd(ctx, "resize", "--no-progress", inMiB(size), p.path(volume, dataImage)); err != nil {
+	image := p.path(volume, dataImage)
+	if err := p.rbdWithLock(ctx, volume, image, "resize", "--no-progress", inMiB(size), image); err != nil {
 		return fmt.Errorf("expand the volume %s: %w", volume, err)
 	}
 	return nil
@@ -152,6 +153,9 @@ func (p BlockPool) Delete(ctx context.Context, volume string) error {
 	}
 	if slices.Contains(images, dataImage) {
 		if err := p.checkNotOpen(ctx, volume); err != nil {
+			return err
+		}
+		if err := checkDeletion(ctx); err != nil {
 			return err
 		}
 		if err := p.Client.rbd(ctx, "rename", p.path(volume, dataImage), p.path(volume, deletedImage)); err != nil {

@@ -8,6 +8,10 @@ import (
 	"syscall"
 )
 
+// maxImageSnapshots is below the 510 snapshots with which the kernel's client can map an image (RBD_MAX_SNAP_COUNT). The
+// rest is for snapshots that are taken at the same time.
+const maxImageSnapshots = 490
+
 // imageSnapshot is a snapshot of an RBD image. Ceph never uses an ID twice in a pool, and never the ID 0.
 type imageSnapshot struct {
 	ID   uint64
@@ -20,27 +24,33 @@ func (p BlockPool) listSnapshots(ctx context.Context, image string) ([]imageSnap
 	return snapshots, except(syscall.ENOENT, err)
 }
 
+// volumeSnapshots returns the path of the image that holds the snapshots of a volume, or "", and those snapshots.
+func (p BlockPool) volumeSnapshots(ctx context.Context, volume string) (image string, _ []imageSnapshot, _ error) {
+	images, err := p.images(ctx, volume)
+	i := slices.IndexFunc(images, func(image string) bool { return image == dataImage || image == deletedImage })
+	if i < 0 {
+		return "", nil, err
+	}
+	image = p.path(volume, images[i])
+	snapshots, err := p.listSnapshots(ctx, image)
+	if err != nil {
+		return "", nil, fmt.Errorf("list the snapshots of the volume %s: %w", volume, err)
+	}
+	return image, snapshots, nil
+}
+
 // findSnapshot returns the path of the image that holds the snapshots of s's volume, and the ID of s, or 0.
 func (p BlockPool) findSnapshot(ctx context.Context, s Snapshot) (image string, id uint64, _ error) {
 	if err := s.check(); err != nil {
 		return "", 0, err
 	}
-	images, err := p.images(ctx, s.Volume)
-	i := slices.IndexFunc(images, func(image string) bool { return image == dataImage || image == deletedImage })
-	if i < 0 {
-		return "", 0, err
-	}
-	image = p.path(s.Volume, images[i])
-	snapshots, err := p.listSnapshots(ctx, image)
-	if err != nil {
-		return "", 0, fmt.Errorf("list the snapshots of the volume %s: %w", s.Volume, err)
-	}
+	image, snapshots, err := p.volumeSnapshots(ctx, s.Volume)
 	for _, found := range snapshots {
 		if found.Name == s.Name {
 			id = found.ID
 		}
 	}
-	return image, id, nil
+	return image, id, err
 }
 
 // copySnapshot fills an image in a volume's namespace. rbd does not protect the snapshot meanwhile, and would copy zeros
@@ -64,14 +74,20 @@ func (p BlockPool) copySnapshot(ctx context.Context, s Snapshot, volume, target 
 
 // CreateSnapshot implements Volumes.
 func (p BlockPool) CreateSnapshot(ctx context.Context, s Snapshot) error {
-	image, id, err := p.findSnapshot(ctx, s)
-	if err != nil || id != 0 {
+	if err := s.check(); err != nil {
+		return err
+	}
+	image, snapshots, err := p.volumeSnapshots(ctx, s.Volume)
+	if err != nil || slices.ContainsFunc(snapshots, func(found imageSnapshot) bool { return found.Name == s.Name }) {
 		return err
 	}
 	if image != p.path(s.Volume, dataImage) {
 		return volumeError(s.Volume, ErrNotFound)
 	}
-	if err := p.Client.rbd(ctx, "snap", "create", "--no-progress", image+"@"+s.Name); err != nil {
+	if len(snapshots) >= maxImageSnapshots {
+		return fmt.Errorf("the volume %s has %d snapshots, and could not be mounted with many more: delete some", s.Volume, len(snapshots))
+	}
+	if err := p.rbdWithLock(ctx, s.Volume, image, "snap", "create", "--no-progress", image+"@"+s.Name); err != nil {
 		return fmt.Errorf("create the snapshot %s: %w", s, err)
 	}
 	return nil
@@ -81,7 +97,7 @@ func (p BlockPool) CreateSnapshot(ctx context.Context, s Snapshot) error {
 func (p BlockPool) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	image, id, err := p.findSnapshot(ctx, s)
 	if id != 0 {
-		err = p.Client.rbd(ctx, "snap", "rm", "--no-progress", image+"@"+s.Name)
+		err = p.rbdWithLock(ctx, s.Volume, image, "snap", "rm", "--no-progress", image+"@"+s.Name)
 	}
 	if err == nil {
 		err = p.removeDeletedImage(ctx, s.Volume)

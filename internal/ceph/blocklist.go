@@ -21,6 +21,9 @@ const blocklistTimeLayout = "2006-01-02T15:04:05.999999-0700"
 // sessionExpiry is longer than a metadata server keeps the session of a silent client.
 const sessionExpiry = 10 * time.Minute
 
+// ticketLifetime is much longer than a revoked user's clients can use their old tickets: three hours with Ceph's defaults.
+const ticketLifetime = 24 * time.Hour
+
 // clientRecord is a client that a node has registered. The node chooses the address, so it can be invalid.
 type clientRecord struct {
 	Attachment
@@ -65,6 +68,55 @@ func (c Client) records(ctx context.Context, start string) (records []clientReco
 		records = append(records, clientRecord{parseAttachment(name), address})
 	}
 	return records, nil
+}
+
+// activeClients returns the recorded clients that are not revoked, of the volumes whose names begin with start.
+func (c Client) activeClients(ctx context.Context, start string) ([]clientRecord, error) {
+	records, err := c.records(ctx, start)
+	if err != nil {
+		return nil, err
+	}
+	return c.withoutRevoked(ctx, records)
+}
+
+func (c Client) withoutRevoked(ctx context.Context, records []clientRecord) ([]clientRecord, error) {
+	if len(records) == 0 {
+		return nil, nil
+	}
+	all, err := c.Attachments(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(records, func(r clientRecord) bool {
+		revoked, exists := all[r.Attachment]
+		return revoked || !exists
+	}), nil
+}
+
+// Evicted returns the attachments that are not revoked, but have a client on the blocklist. Ceph or an administrator has
+// put it there, and it can neither read nor write.
+func (c Client) Evicted(ctx context.Context) (evicted []Attachment, _ error) {
+	records, err := c.records(ctx, "")
+	if err != nil || len(records) == 0 {
+		return nil, err
+	}
+	ends, err := c.blocklist(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// Release adds a short entry before it removes the record.
+	listed := slices.DeleteFunc(records, func(r clientRecord) bool { return !lastsFor(ends[r.address], sessionExpiry) })
+	active, err := c.withoutRevoked(ctx, listed)
+	for _, r := range active {
+		evicted = append(evicted, r.Attachment)
+	}
+	return evicted, err
+}
+
+// lastsFor reports whether an entry on the blocklist ends after the given time from now. A missing entry has the end "".
+func lastsFor(end string, duration time.Duration) bool {
+	at, err := time.Parse(blocklistTimeLayout, end)
+	return err == nil && time.Until(at) > duration
 }
 
 // block puts the recorded clients of some attachments of a volume on the blocklist, and returns their addresses.
@@ -124,6 +176,9 @@ func (c Client) blockExcept(ctx context.Context, volume string, attachments []At
 		}
 		blocked = append(blocked, r.address)
 	}
+	if err := c.replaceShortEntries(ctx, records); err != nil {
+		return nil, err
+	}
 	// If the node has released a client meanwhile, nothing else would end the new entry.
 	current, err := c.records(ctx, "")
 	for _, r := range records {
@@ -132,6 +187,29 @@ func (c Client) blockExcept(ctx context.Context, volume string, attachments []At
 		}
 	}
 	return blocked, err
+}
+
+// replaceShortEntries replaces the entries that Ceph has added first, if they end while the clients' tickets may be valid.
+//
+// Ceph cannot lengthen an entry, so each is missing for a moment. That moment is now, before another node gets the volume,
+// instead of when the entry ends. A longer entry can end at no risk, because its client then has no rights anymore.
+func (c Client) replaceShortEntries(ctx context.Context, records []clientRecord) error {
+	ends, err := c.blocklist(ctx)
+	if err != nil {
+		return err
+	}
+	for _, r := range records {
+		if lastsFor(ends[r.address], ticketLifetime) {
+			continue
+		}
+		if err := c.ceph(ctx, "osd", "blocklist", "rm", r.address); err != nil {
+			return fmt.Errorf("replace the entry of the client %s of %s on Ceph's blocklist: %w", r.address, r.Node, err)
+		}
+		if err := c.blockFor(ctx, r, blocklistDuration); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unblock ends a client's entry on the blocklist, at once or when its session has expired. A node chooses the addresses

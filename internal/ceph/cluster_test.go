@@ -29,6 +29,7 @@ func TestCluster(t *testing.T) {
 	} {
 		t.Run(kind.name+"-Lifecycle", func(t *testing.T) { testLifecycle(t, c, kind.volumes, kind.name) })
 		t.Run(kind.name+"-MissingPoolIsNoMissingVolume", func(t *testing.T) { testMissingPool(t, kind.missing) })
+		t.Run(kind.name+"-WithdrawnDeletionKeepsTheVolume", func(t *testing.T) { testWithdrawnDeletion(t, kind.volumes, kind.name) })
 		t.Run(kind.name+"-RevokedNodeCannotWrite", func(t *testing.T) { testRevoke(t, c, kind.volumes, kind.name) })
 		t.Run(kind.name+"-CaptureIsIndependentOfItsVolume", func(t *testing.T) { testCapture(t, c, kind.volumes, kind.name) })
 	}
@@ -40,6 +41,11 @@ func TestCluster(t *testing.T) {
 	t.Run("EvictionWarningsNameTheirFixes", func(t *testing.T) { testEvictionWarnings(t, c) })
 	t.Run("ReleaseDuringRevokeLeavesNoEntry", func(t *testing.T) { testReleaseDuringRevoke(t, c) })
 	t.Run("CopyOfADeletedSnapshotFails", func(t *testing.T) { testSnapshotDeletedDuringCopy(t, c) })
+	t.Run("SharedCopyOfADeletedSnapshotFails", func(t *testing.T) { testSharedSnapshotDeletedDuringCopy(t, c) })
+	t.Run("FailedCloneIsCopiedAgain", func(t *testing.T) { testFailedClone(t, c) })
+	t.Run("SnapshotSparesASilentNode", func(t *testing.T) { testSnapshotOfSilentNode(t, c) })
+	t.Run("RevokeReplacesAShortEntry", func(t *testing.T) { testShortEntry(t, c) })
+	t.Run("SettingsAreAppliedOnce", func(t *testing.T) { testSettings(t, c) })
 	t.Run("InterruptedRemovalIsFinished", func(t *testing.T) { testInterruptedRemoval(t, c) })
 	t.Run("NodeHasOnlyItsOwnRights", func(t *testing.T) { testNodeRights(t, c) })
 	t.Run("ConnectionsAreEncrypted", func(t *testing.T) { testEncryption(t, c) })

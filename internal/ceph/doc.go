@@ -5,7 +5,8 @@
 // # Layout
 //
 // A volume of a BlockPool is the image POOL/VOLUME/data, alone in its RADOS namespace. A volume of a FileSystem is a
-// subvolume in the group "tripod". Volume names must be unique in the Ceph cluster. The monitors' config-key store has a
+// subvolume in the group "tripod", with a RADOS namespace of its own. A copy has a temporary name until it is complete.
+// Volume names must be unique in the Ceph cluster. The monitors' config-key store has a
 // record of each volume, snapshot and capture for a backup below tripod/volumes, tripod/snapshots and tripod/captures.
 //
 // # Access

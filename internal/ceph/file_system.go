@@ -14,10 +14,10 @@ import (
 
 const subvolumeGroup = "tripod"
 
+// ACLOption makes ceph-fuse support ACLs, as the kernel's client does.
+const ACLOption = "--client-acl-type=posix_acl"
+
 // FileSystem stores volumes as CephFS subvolumes. Many nodes can have access to a volume. It needs a running manager.
-//
-// Ceph keeps a copy in the RADOS namespace of its source. A node with access to either volume can therefore reach the
-// file contents of both at the OSDs, although it can mount only its own.
 type FileSystem struct {
 	Client Client
 	Name   string
@@ -65,50 +65,38 @@ func (f FileSystem) subvolume(ctx context.Context, volume string) (subvolume, er
 	return s, nil
 }
 
-// Create implements Volumes. The manager makes a copy in the background.
+// Create implements Volumes. It returns when a copy is complete.
 func (f FileSystem) Create(ctx context.Context, volume string, size int64, from *Snapshot) error {
 	if err := checkVolume(volume, size); err != nil {
 		return err
 	}
-	_, err := f.subvolume(ctx, volume)
-	switch {
-	case errors.Is(err, ErrCopying):
-		err = f.checkCopy(ctx, volume)
-	case errors.Is(err, ErrNotFound) && from != nil:
-		err = f.startCopy(ctx, volume, *from)
-	case errors.Is(err, ErrNotFound):
-		if err = f.Client.ceph(ctx, "fs", "subvolumegroup", "create", f.Name, subvolumeGroup); err == nil {
-			err = f.Client.ceph(ctx, f.command("subvolume create", volume, "--size="+strconv.FormatInt(size, 10), "--namespace-isolated")...)
-		}
-	}
-	if err != nil {
+	if err := f.createIfMissing(ctx, volume, size, from); err != nil {
 		return fmt.Errorf("create the volume %s: %w", volume, err)
 	}
 	return f.Expand(ctx, volume, size)
 }
 
-func (f FileSystem) startCopy(ctx context.Context, volume string, from Snapshot) error {
-	if err := from.check(); err != nil {
+func (f FileSystem) createIfMissing(ctx context.Context, volume string, size int64, from *Snapshot) error {
+	_, err := f.subvolume(ctx, volume)
+	switch {
+	case errors.Is(err, ErrCopying):
+		if err := f.removeFailedClone(ctx, volume); err != nil {
+			return err
+		}
+	case !errors.Is(err, ErrNotFound):
 		return err
 	}
-	err := f.Client.ceph(ctx, f.command("subvolume snapshot clone", from.Volume, from.Name, volume, "--target_group_name="+subvolumeGroup)...)
-	if failedWith(err, syscall.ENOENT) {
-		return snapshotNotFound(from)
+	if from != nil {
+		return f.copySnapshot(ctx, *from, volume, size)
 	}
-	if failedWith(err, syscall.EAGAIN) { // Newer managers queue no copies.
-		return volumeError(volume, ErrCopying)
-	}
-	return err
+	return f.createSubvolume(ctx, volume, "--size="+strconv.FormatInt(size, 10))
 }
 
-// checkCopy returns an error if a copy has ended without success. It does not start again, because a deposed leader's late
-// removal of the failed copy could hit the successful one.
-func (f FileSystem) checkCopy(ctx context.Context, volume string) error {
-	clone, err := query[struct{ Status struct{ State string } }](ctx, f.Client, "ceph", f.command("clone status", volume)...)
-	if state := clone.Status.State; state == "failed" || state == "canceled" {
-		return fmt.Errorf("the copy has the state %s: see the log of Ceph's active manager, and then delete the volume", state)
+func (f FileSystem) createSubvolume(ctx context.Context, name string, options ...string) error {
+	if err := f.Client.ceph(ctx, "fs", "subvolumegroup", "create", f.Name, subvolumeGroup); err != nil {
+		return err
 	}
-	return err
+	return f.Client.ceph(ctx, f.command("subvolume create", name, append(options, "--namespace-isolated")...)...)
 }
 
 // Size implements Volumes.
@@ -139,11 +127,17 @@ func (f FileSystem) Delete(ctx context.Context, volume string) error {
 	_, err := f.subvolume(ctx, volume)
 	switch {
 	case errors.Is(err, ErrNotFound):
-		return nil
+		return f.removePartialSubvolumes(ctx, volume)
 	case errors.Is(err, ErrCopying): // Ceph refuses to cancel a copy that has ended.
 		err = except(syscall.EINVAL, f.Client.ceph(ctx, f.command("clone cancel", volume)...))
 	case err == nil:
 		if err := f.Client.checkUnused(ctx, volume); err != nil {
+			return err
+		}
+		if err := f.removePartialSubvolumes(ctx, volume); err != nil {
+			return err
+		}
+		if err := checkDeletion(ctx); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"syscall"
@@ -51,7 +52,11 @@ func (c Client) MarkDead(ctx context.Context, daemons Daemons, host string) erro
 	var commands errgroup.Group
 	report := func(args ...string) {
 		commands.Go(func() error {
-			if err := except(syscall.ENOENT, c.ceph(ctx, args...)); err != nil {
+			err := c.ceph(ctx, args...)
+			if args[0] == "mds" && failedWith(err, syscall.EPERM) { // Ceph 18 objects during some health warnings. Ceph 16 lacks the flag.
+				err = c.ceph(ctx, append(args, "--yes-i-really-mean-it")...)
+			}
+			if err := except(syscall.ENOENT, err); err != nil {
 				return fmt.Errorf("report the %s daemons of %s as dead: %w", args[0], host, err)
 			}
 			return nil
@@ -88,6 +93,9 @@ func (c Client) MayStop(ctx context.Context, host string) error {
 	if err := ask("mon", daemons.Mon[host], "Ceph's monitors would have no quorum"); err != nil {
 		return err
 	}
+	if err := c.checkOtherMonitors(ctx, host, daemons.Mon[host]); err != nil {
+		return err
+	}
 	if len(daemons.MDS[host]) > 0 && len(daemons.MDS) == 1 {
 		return errors.New("without " + host + ", Ceph would have no metadata server")
 	}
@@ -95,16 +103,40 @@ func (c Client) MayStop(ctx context.Context, host string) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	// ok-to-stop uses statistics that still count the copies of an OSD for some seconds after it is down, so the question
-	// includes those OSDs. One whose data has been recovered elsewhere does not change the answer.
-	osdMap, err := query[struct{ OSDs []struct{ OSD, Up int } }](ctx, c, "ceph", "osd", "dump")
+	// ok-to-stop counts the copies of a failed OSD until some seconds after it is marked as down, so the question includes
+	// those OSDs. One whose data has been recovered elsewhere does not change the answer.
+	down, silent, err := c.StoppedDisks(ctx)
 	if err != nil {
-		return fmt.Errorf("list Ceph's disks: %w", err)
+		return err
 	}
-	for _, osd := range osdMap.OSDs {
-		if osd.Up == 0 && !slices.Contains(daemons.OSD[host], osd.OSD) {
-			ids = append(ids, strconv.Itoa(osd.OSD))
-		}
+	isOwn := func(id int) bool { return slices.Contains(daemons.OSD[host], id) }
+	down, silent = slices.DeleteFunc(down, isOwn), slices.DeleteFunc(silent, isOwn)
+	for _, id := range slices.Concat(down, silent) {
+		ids = append(ids, strconv.Itoa(id))
 	}
-	return ask("osd", ids, "Ceph would have too few current copies of some data")
+	consequence := "Ceph would have too few current copies of some data"
+	if len(silent) > 0 {
+		consequence += fmt.Sprintf(", because the disks %v do not answer", silent)
+	}
+	return ask("osd", ids, consequence)
+}
+
+// checkOtherMonitors returns an error unless a majority of the monitors answers without those of a host. A monitor that
+// has failed stays in the quorum for some seconds.
+func (c Client) checkOtherMonitors(ctx context.Context, host string, own []string) error {
+	if len(own) == 0 {
+		return nil
+	}
+	monitors, err := c.MonitorMap(ctx)
+	if err != nil {
+		return err
+	}
+	total := len(monitors.Addresses)
+	maps.DeleteFunc(monitors.Addresses, func(name string, _ netip.AddrPort) bool { return slices.Contains(own, name) })
+	results := Probe(ctx, slices.Collect(maps.Values(monitors.Addresses)))
+	answering := slices.DeleteFunc(results, func(r Reachability) bool { return r != Answering })
+	if len(answering) <= total/2 {
+		return fmt.Errorf("without %s, only %d of Ceph's %d monitors would answer, which is no quorum", host, len(answering), total)
+	}
+	return nil
 }

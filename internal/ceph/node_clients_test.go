@@ -106,7 +106,7 @@ type fuseClient struct {
 func mountDirectory(t *testing.T, access ceph.Access) (_ *fuseClient, address string) {
 	t.Helper()
 	c, socket := &fuseClient{dir: t.TempDir()}, "/run/"+rand.Text()
-	c.cmd = exec.Command("ceph-fuse", append(access.Options(), "-f", "--admin-socket="+socket, "--log-file=", "--client-mountpoint="+access.Path, c.dir)...)
+	c.cmd = exec.Command("ceph-fuse", append(access.Options(), "-f", ceph.ACLOption, "--admin-socket="+socket, "--log-file=", "--client-mountpoint="+access.Path, c.dir)...)
 	c.cmd.Stdin, c.cmd.Stderr = strings.NewReader(string(access.Key)), t.Output()
 	must(t, c.cmd.Start())
 	t.Cleanup(c.close)

@@ -109,11 +109,6 @@ func (c Client) RemoveMonitor(ctx context.Context, host string) error {
 	return nil
 }
 
-// SetDiskMemory sets how much memory an OSD aims to use.
-func (c Client) SetDiskMemory(ctx context.Context, id int, bytes int64) error {
-	return c.ceph(ctx, "config", "set", "osd."+strconv.Itoa(id), "osd_memory_target", strconv.FormatInt(bytes, 10))
-}
-
 // EmptyDisk makes Ceph move an OSD's data elsewhere. With a CRUSH weight of 0, the OSD's host no longer counts its size.
 func (c Client) EmptyDisk(ctx context.Context, id int) error {
 	if err := except(syscall.ENOENT, c.ceph(ctx, "osd", "crush", "reweight", "osd."+strconv.Itoa(id), "0")); err != nil {

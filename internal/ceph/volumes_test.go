@@ -4,6 +4,7 @@ package ceph_test
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"os/exec"
 	"slices"
@@ -112,4 +113,53 @@ func testUnfinishedCopy(t *testing.T, c *cephtest.Cluster) {
 	if got := strings.Fields(c.Run(t, "rbd", "ls", c.BlockPool.Name+"/interrupted")); !slices.Equal(got, []string{"data"}) {
 		t.Errorf("got the images %q, want only data", got)
 	}
+}
+
+func testWithdrawnDeletion(t *testing.T, v ceph.Volumes, prefix string) {
+	volume, withdrawn := prefix+"-rescued", errors.New("withdrawn")
+	must(t, v.Create(t.Context(), volume, mib, nil))
+	ctx := ceph.WithDeletionCheck(t.Context(), func(context.Context) error { return withdrawn })
+	wantError(t, "delete", v.Delete(ctx, volume), withdrawn)
+	wantSize(t, v, volume, mib)
+}
+
+func testSharedSnapshotDeletedDuringCopy(t *testing.T, c *cephtest.Cluster) {
+	ctx, fs, snapshot := t.Context(), c.FileSystem, ceph.Snapshot{Volume: "shared-source", Name: "gone"}
+	must(t, errors.Join(fs.Create(ctx, snapshot.Volume, mib, nil), fs.CreateSnapshot(ctx, snapshot)))
+	err := interleave(t, "ceph", "resize", func() error { return fs.Create(ctx, "shared-target", mib, &snapshot) }, func() {
+		_, err := fs.Size(ctx, "shared-target")
+		wantError(t, "look for an unfinished copy", err, ceph.ErrNotFound)
+		must(t, errors.Join(fs.DeleteSnapshot(ctx, snapshot), fs.CreateSnapshot(ctx, snapshot)))
+	})
+	wantError(t, "copy a snapshot that is replaced meanwhile", err, ceph.ErrNotFound)
+	must(t, fs.Delete(ctx, "shared-target"))
+	if left := c.Run(t, "ceph", "fs", "subvolume", "ls", fs.Name, "tripod"); strings.Contains(left, "shared-target") {
+		t.Errorf("got the subvolumes %s, want the unfinished copy gone", left)
+	}
+}
+
+func testFailedClone(t *testing.T, c *cephtest.Cluster) {
+	ctx, fs, snapshot := t.Context(), c.FileSystem, ceph.Snapshot{Volume: "cloned", Name: "s"}
+	must(t, errors.Join(fs.Create(ctx, snapshot.Volume, 2*mib, nil), fs.CreateSnapshot(ctx, snapshot)))
+	c.Run(t, "ceph", "config", "set", "mgr", "mgr/volumes/snapshot_clone_delay", "30")
+	defer c.Run(t, "ceph", "config", "rm", "mgr", "mgr/volumes/snapshot_clone_delay")
+	c.Run(t, "ceph", "fs", "subvolume", "snapshot", "clone", fs.Name, "cloned", "s", "clone", "--group_name=tripod", "--target_group_name=tripod")
+	c.Run(t, "ceph", "fs", "clone", "cancel", fs.Name, "clone", "--group_name=tripod")
+	poll.UntilNoError(t, cephtest.Timeout, "the copy", func() error { return fs.Create(ctx, "clone", mib, &snapshot) }, poll.Every(time.Second))
+	wantSize(t, fs, "clone", 2*mib)
+}
+
+func testSettings(t *testing.T, c *cephtest.Cluster) {
+	want := func(section, name, value string) {
+		t.Helper()
+		if got := strings.TrimSpace(c.Run(t, "ceph", "config", "get", section, name)); got != value {
+			t.Errorf("got %s = %s, want %s", name, got, value)
+		}
+	}
+	c.Run(t, "ceph", "config", "set", "osd.0", "osd_memory_target", "6442450944")
+	c.Run(t, "ceph", "config", "set", "mds", "mds_max_snaps_per_dir", "200")
+	twice(t, func() error { return c.Admin.ApplySettings(t.Context()) })
+	want("osd.0", "osd_memory_target", "5368709120")
+	want("mds", "mds_max_snaps_per_dir", "200")
+	want("mon", "mon_data_avail_warn", "15")
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -122,12 +123,18 @@ func (m *Manager) attachmentsOfCaller(ctx context.Context) (own []cephapi.Attach
 		return nil, err
 	}
 	all, err := c.client().Attachments(ctx)
-	for a, revoked := range all {
-		if a.Node == hostapi.CallingNode(ctx) {
-			own = append(own, cephapi.Attachment{Volume: a.Volume, ID: a.ID, Revoked: revoked})
-		}
+	maps.DeleteFunc(all, func(a ceph.Attachment, _ bool) bool { return a.Node != hostapi.CallingNode(ctx) })
+	if err != nil || len(all) == 0 {
+		return nil, err
 	}
-	return own, err
+	evicted, err := c.client().Evicted(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for a, revoked := range all {
+		own = append(own, cephapi.Attachment{Volume: a.Volume, ID: a.ID, Revoked: revoked || slices.Contains(evicted, a)})
+	}
+	return own, nil
 }
 
 func (m *Manager) release(ctx context.Context, request cephapi.ReleaseRequest) error {

@@ -122,6 +122,7 @@ func (a attacher) runNext(term context.Context) bool {
 		if err == nil && c.MonitorKey == "" {
 			a.queue.Add(attacherTask{blocklist: true})
 			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx)) // The status reports a Ceph cluster that does not answer.
+			a.cleanUp(term, c, "cannot adjust Ceph's settings", applySettings)
 			a.cleanUp(term, c, "cannot revoke the Ceph attachments of deleted nodes", a.revokeOrphans)
 			a.cleanUp(term, c, "cannot take released clients off Ceph's blocklist", func(ctx context.Context, c connection) error { return c.client().FinishReleases(ctx, time.Now()) })
 			a.cleanUp(term, c, "cannot remove the Ceph snapshots of earlier backups", a.removeOldCaptures)
@@ -155,6 +156,14 @@ func (a attacher) cleanUp(term context.Context, c connection, failure string, st
 	if err := step(ctx, c); err != nil && term.Err() == nil {
 		a.Log.Warn(failure, "err", err)
 	}
+}
+
+// applySettings changes nothing in a Ceph cluster that Tripod has not set up.
+func applySettings(ctx context.Context, c connection) error {
+	if !c.SetUpByTripod {
+		return nil
+	}
+	return c.client().ApplySettings(ctx)
 }
 
 // renewBlocks runs again when an entry ends. Ceph removes the entry a few seconds later, and only then accepts a new one.

@@ -41,6 +41,8 @@ func TestMonitorProblems_NameEachUnsuitableHost(t *testing.T) {
 		"belongs to the Ceph cluster x": func(h *host) { h.FSID = "x" },
 		"change the host name to c":     func(h *host) { h.Hostname = "debian" },
 		"address already in use":        func(h *host) { h.MonitorPortError = "address already in use" },
+		"reached on TCP port 6800":      func(h *host) { h.TestPort, h.portIsBlocked = 6800, true },
+		"run a monitor: only 4%":        func(h *host) { h.MonitorSpaceError = "only 4% are free" },
 		"different IP families":         func(h *host) { h.address = netip.MustParseAddr("2001:db8::1") },
 		"the same short host name":      func(h *host) { h.node.Name, h.Hostname = "a.other", "a" },
 	} {
@@ -93,10 +95,10 @@ func TestWarnings_SayWhetherVolumesWait(t *testing.T) {
 		"a full disk":   {status("OSD_FULL", false, 0), nil, "ceph-unavailable"},
 		"little space":  {status("OSD_DOWN", true, 71), nil, "ceph-filling-up"},
 		"no disk":       {ceph.Status{}, nil, "ceph-unavailable"},
-		"no quorum":     {ceph.Status{}, context.DeadlineExceeded, "ceph-unavailable"},
+		"a timeout":     {ceph.Status{}, context.DeadlineExceeded, "ceph-health-unknown"},
 	} {
 		got := ""
-		for _, w := range warningsOf(connection{}, c.status, c.err) {
+		for _, w := range warningsOf(connection{}, observation{status: c.status, err: c.err, monitors: monitorStates{ceph.Answering: {"a"}}}) {
 			got += fmt.Sprint(w.Code)
 		}
 		wantText(t, name, got, c.want)

@@ -3,7 +3,9 @@ package ceph
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -107,13 +109,41 @@ func TestMayStop_DistinguishesAFailureFromARefusal(t *testing.T) {
 }
 
 func TestMayStop_CountsAStoppedOSDBeforeCephsStatisticsDo(t *testing.T) {
-	// OSD 3 has no data anymore. The statistics place all data on the others, of which one may stop.
-	for up, want := range map[string]string{"1": "", "0": "too few current copies"} {
+	for name, c := range map[string]struct {
+		up   int
+		runs bool
+		want string
+	}{
+		"running":             {up: 1, runs: true},
+		"marked down":         {up: 0, want: "too few current copies"},
+		"not yet marked down": {up: 1, want: "the disks [1] do not answer"},
+	} {
+		// OSD 3 has no data anymore. The statistics place all data on the others, of which one may stop.
+		running := fakeDaemon(t, true)
+		osds := []string{osdJSON(0, 1, running), osdJSON(1, c.up, fakeDaemon(t, c.runs)), osdJSON(2, 1, running), osdJSON(3, 0, running)}
 		fakeCephProgram(t, `
 *"node ls"*) echo '{"osd": {"a": [0], "b": [1], "c": [2], "d": [3]}}';;
-*"osd dump"*) echo '{"osds": [{"osd": 0, "up": 1}, {"osd": 1, "up": `+up+`}, {"osd": 2, "up": 1}, {"osd": 3, "up": 0}]}';;
+*"osd dump"*) echo '{"osds": [`+strings.Join(osds, ",")+`]}';;
 *ok-to-stop*[012]*[012]*) exit 16;;`)
-		wantText(t, "OSD 1 has up="+up, errorText((connection{}).mayStop(t.Context(), "a")), want)
+		wantText(t, name, errorText((connection{}).mayStop(t.Context(), "a")), c.want)
+	}
+}
+
+func TestMayStop_CountsAStoppedMonitorBeforeTheElection(t *testing.T) {
+	for runs, want := range map[bool]string{true: "", false: "only 1 of Ceph's 3 monitors would answer"} {
+		var monitors []string
+		for name, address := range map[string]netip.AddrPort{"a": fakeDaemon(t, true), "b": fakeDaemon(t, true), "c": fakeDaemon(t, runs)} {
+			monitors = append(monitors, fmt.Sprintf(`{"name": %q, "public_addrs": {"addrvec": [{"type": "v2", "addr": "%s"}]}}`, name, address))
+		}
+		fakeCephProgram(t, `*"node ls"*) echo '{"mon": {"a": ["a"]}}';; *"mon dump"*) echo '{"mons": [`+strings.Join(monitors, ",")+`]}';;`)
+		wantText(t, fmt.Sprint("c runs: ", runs), errorText((connection{}).mayStop(t.Context(), "a")), want)
+	}
+}
+
+func TestMarkDead_OverridesTheObjectionOfCeph18(t *testing.T) {
+	calls := fakeCephProgram(t, `*--yes-i-really-mean-it) ;; *) exit 1;;`)
+	if err := (ceph.Client{}).MarkDead(t.Context(), ceph.Daemons{MDS: map[string][]string{"a": {"a"}}}, "a"); err != nil {
+		t.Errorf("got %v after these calls, want success:\n%s", err, calls())
 	}
 }
 

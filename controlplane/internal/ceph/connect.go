@@ -84,6 +84,13 @@ func (m *Manager) connect(ctx context.Context, request cephapi.ConnectRequest, r
 	if err := m.checkNoVolumes(ctx, replaced...); err != nil || hostapi.IsDryRun(ctx) {
 		return err
 	}
+	m.installClients(ctx, report)
+	if err := m.checkPeerTools(ctx, report); err != nil {
+		return err
+	}
+	if err := m.checkNoVolumes(ctx, replaced...); err != nil { // The installation can take minutes.
+		return err
+	}
 	if err := c.client().SetOwner(ctx, owner); err != nil {
 		return fmt.Errorf("%w: the user needs the capabilities that the manual lists", err)
 	}
@@ -91,7 +98,6 @@ func (m *Manager) connect(ctx context.Context, request cephapi.ConnectRequest, r
 	if err := m.save(ctx, &c, plan); err != nil {
 		return err
 	}
-	m.installClients(ctx, report)
 	return m.ensureClasses(ctx, c)
 }
 

@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore/secretstoretest"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -43,4 +44,15 @@ func TestDisconnect_ReplacesAnUnreadableRecordUnlessAPVExists(t *testing.T) {
 	if err := errors.Join(m.disconnect(t.Context(), hostapi.None{}, nil), m.MayStop(t.Context(), "a")); err != nil || calls() != "" {
 		t.Errorf("got error %v and the calls %q, want a repaired record and no call", err, calls())
 	}
+}
+
+func TestMissingTools_NameThePeer(t *testing.T) {
+	var reported string
+	err := missingTools([]hostclient.Result[toolsState]{
+		{Host: hostclient.Host{Name: "a"}, Value: toolsState{Installed: true}},
+		{Host: hostclient.Host{Name: "b"}},
+		{Host: hostclient.Host{Name: "c"}, Err: hostapi.ErrUnreachable},
+	}, func(message string) { reported += message })
+	wantText(t, "error", errorText(err), "peer b cannot manage volumes")
+	wantText(t, "warning", reported, "not known whether peer c")
 }

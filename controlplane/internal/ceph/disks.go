@@ -41,7 +41,10 @@ func (m *Manager) ownCluster(ctx context.Context) (connection, []ceph.Disk, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout) // A new manager takes some time to start.
 	defer cancel()
-	all, err := c.client().Disks(ctx)
+	all, silent, err := c.disks(ctx)
+	for i := range all {
+		all[i].Up = all[i].Up && !slices.Contains(silent, all[i].ID)
+	}
 	return c, all, err
 }
 
@@ -68,8 +71,14 @@ func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, r
 	if h.DiskError != "" {
 		problems = append(problems, fmt.Errorf("node %s: %s", request.Node, h.DiskError))
 	}
-	if err := preflightError(problems); err != nil || hostapi.IsDryRun(ctx) {
+	if err := preflightError(problems); err != nil {
 		return err
+	}
+	if request.Memory < cephapi.AdvisedDiskMemory {
+		report(fmt.Sprintf("warning: with less than %s of memory, the disk can be very slow.", disks.Bytes(cephapi.AdvisedDiskMemory)))
+	}
+	if hostapi.IsDryRun(ctx) {
+		return nil
 	}
 	report(fmt.Sprintf("Preparing %s on %s.", request.Device, request.Node))
 	c.Monitors = monitors.Addresses

@@ -48,6 +48,9 @@ func (m *Manager) enable(ctx context.Context, request cephapi.EnableRequest, rep
 	if err := ceph.FindPrograms(); err != nil {
 		return fmt.Errorf("%w, and run this command again", err)
 	}
+	if err := m.checkPeerTools(ctx, report); err != nil {
+		return err
+	}
 	if c.MonitorKey != "" {
 		err = m.createMonitors(ctx, &c, hosts, report)
 	} else {
@@ -63,6 +66,9 @@ func (m *Manager) enable(ctx context.Context, request cephapi.EnableRequest, rep
 		}
 	}
 	if err := c.client().CreatePools(ctx, c.BlockPool, c.FileSystem); err != nil {
+		return err
+	}
+	if err := applySettings(ctx, c); err != nil {
 		return err
 	}
 	return errors.Join(m.ensureClasses(ctx, c), m.refresh(ctx), m.updateMonitorLists(ctx, c, hosts, report))

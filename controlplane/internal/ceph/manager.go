@@ -29,7 +29,9 @@ type Manager struct {
 	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)
 
 	lastWarnings atomic.Pointer[[]health.Warning]
-	jobs         jobVolumes
+	// monitorsAnswered is what the last health check found. Only monitorHealth uses it.
+	monitorsAnswered bool
+	jobs             jobVolumes
 }
 
 // New returns a Manager. It starts nothing.
@@ -50,6 +52,7 @@ func (m *Manager) Feature() feature.Feature {
 			hostapi.Handle(cephapi.ReleaseRoute, hostapi.NoResponse(m.release)),
 			hostapi.Handle(cephapi.JobSnapshotRoute, hostapi.NoResponse(m.snapshotForJob)),
 			hostapi.Handle(cephapi.JobAttachRoute, m.attachForJob),
+			hostapi.Handle(toolsRoute, findTools),
 			hostapi.Handle(cephapi.StatusRoute, hostapi.NoRequest(m.status)),
 			handleChange(m, cephapi.ConnectRoute, m.connect),
 			handleChange(m, cephapi.DisconnectRoute, m.disconnect),

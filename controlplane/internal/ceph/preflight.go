@@ -1,6 +1,7 @@
 package ceph
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -34,6 +36,8 @@ type host struct {
 	freeMemory int64
 	// The host's clock is ahead of this peer's by between minOffset and maxOffset.
 	minOffset, maxOffset time.Duration
+	// portIsBlocked means that this peer cannot connect to the host's TestPort.
+	portIsBlocked bool
 }
 
 func callNode[Request, Response any](ctx context.Context, m *Manager, node *corev1.Node, route hostapi.Route[Request, Response], request Request) (Response, error) {
@@ -72,8 +76,11 @@ func (m *Manager) inspect(ctx context.Context, name, device string) (h host, _ e
 		h.freeMemory -= requests.Memory().Value()
 	}
 	sent := time.Now()
-	h.HostState, err = callNode(ctx, m, h.node, cephapi.InspectRoute, cephapi.InspectRequest{Device: device})
+	h.HostState, err = callNode(ctx, m, h.node, cephapi.InspectRoute, cephapi.InspectRequest{Device: device, OpenPort: true})
 	h.minOffset, h.maxOffset = time.Until(h.Answered), h.Received.Sub(sent)
+	if h.TestPort != 0 {
+		h.portIsBlocked = ceph.Probe(ctx, []netip.AddrPort{netip.AddrPortFrom(h.address, h.TestPort)})[0] == ceph.Unreachable
+	}
 	return h, err
 }
 
@@ -87,6 +94,10 @@ func (h host) problems(fsid string, minRelease int, memory int64) (problems []er
 	}
 	if h.FSID != "" && h.FSID != fsid {
 		add("belongs to the Ceph cluster %s: use that cluster with `controld storage connect`, or choose another node", h.FSID)
+	}
+	if h.portIsBlocked {
+		add("cannot be reached on TCP port %d: allow the ports %d and %d to %d from all hosts",
+			h.TestPort, cephapi.MonitorPort, cephapi.FirstDaemonPort, cephapi.LastDaemonPort)
 	}
 	switch {
 	case h.Release == 0:
@@ -106,8 +117,8 @@ func monitorProblems(hosts []host, fsid string, minRelease int) (problems []erro
 		memory := int64(cephapi.MonitorMemory)
 		if h.HasMonitor {
 			memory = 0
-		} else if h.MonitorPortError != "" {
-			problems = append(problems, fmt.Errorf("node %s cannot run a monitor: %s", h.node.Name, h.MonitorPortError))
+		} else if reason := cmp.Or(h.MonitorPortError, h.MonitorSpaceError); reason != "" {
+			problems = append(problems, fmt.Errorf("node %s cannot run a monitor: %s", h.node.Name, reason))
 		}
 		problems = append(problems, h.problems(fsid, minRelease, memory)...)
 		for _, other := range hosts[:i] {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// changeTimeout limits a change that has outlasted its call, such as the copy of a large block volume.
-	changeTimeout = 24 * time.Hour
+	// changeTimeout limits a change that has outlasted its call, such as the copy of a large volume.
+	changeTimeout = 14 * 24 * time.Hour
 	// changeWait is how long a call waits for its change.
 	changeWait = 20 * time.Second
 )
@@ -102,6 +102,8 @@ func (p *Provisioner) Call(ctx context.Context, method string, request, response
 		in(r.GetSnapshotId(), func(ctx context.Context, _, name string) (proto.Message, error) {
 			return &csi.DeleteSnapshotResponse{}, c.deleteSnapshot(ctx, name)
 		})
+	case *csi.ControllerGetVolumeRequest:
+		result, err = c.getVolume(ctx, r.GetVolumeId())
 	case *csi.ListSnapshotsRequest:
 		result, err = c.listSnapshots(ctx, r.GetSnapshotId())
 	default:
@@ -272,6 +274,23 @@ func (c connection) finishVolume(ctx context.Context, volumes ceph.Volumes, name
 		record.Location = &location
 	}
 	return c.client().WriteVolumeRecord(ctx, name, *record)
+}
+
+// getVolume looks for the image or subvolume, which an administrator may have removed without its record.
+func (c connection) getVolume(ctx context.Context, handle string) (*csi.ControllerGetVolumeResponse, error) {
+	pool, name, err := cephapi.ParseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	volumes, err := c.pool(pool)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.client().VolumeRecord(ctx, name); err != nil {
+		return nil, err
+	}
+	size, err := volumes.Size(ctx, name)
+	return &csi.ControllerGetVolumeResponse{Volume: &csi.Volume{VolumeId: handle, CapacityBytes: size}}, err
 }
 
 func (c connection) expandVolume(ctx context.Context, pool, name string, size int64) (*csi.ControllerExpandVolumeResponse, error) {

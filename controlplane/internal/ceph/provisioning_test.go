@@ -47,7 +47,12 @@ func testSnapshot(t *testing.T, c connection, pool string) {
 	must(t, err)
 	taken, err := c.createSnapshot(ctx, pool, ceph.Snapshot{Volume: source, Name: snapshot})
 	must(t, err)
+	_, err = c.getVolume(ctx, pool+"/"+source)
+	must(t, err)
 	must(t, c.deleteVolume(ctx, pool, source, true))
+	if _, err := c.getVolume(ctx, pool+"/"+source); !errors.Is(err, ceph.ErrNotFound) {
+		t.Errorf("got %v for a deleted volume, want it missing", err)
+	}
 	handle := taken.GetSnapshot().GetSnapshotId()
 	if list, err := c.listSnapshots(ctx, handle); err != nil || len(list.GetEntries()) != 1 || list.GetEntries()[0].GetSnapshot().GetSizeBytes() != 16<<20 {
 		t.Fatalf("got the snapshots %v and error %v, want one of 16 MiB", list, err)

@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/ceph"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 )
 
 func describeSnapshot(name string, r ceph.SnapshotRecord) *csi.Snapshot {
@@ -33,6 +37,9 @@ func (c connection) createSnapshot(ctx context.Context, pool string, s ceph.Snap
 	volumes, _ := c.pool(pool) // Call has checked it.
 	record, err := c.snapshotRecord(ctx, s.Name)
 	if errors.Is(err, ceph.ErrNotFound) {
+		if err := c.checkSnapshotLimit(ctx, pool, s.Volume); err != nil {
+			return nil, err
+		}
 		record = ceph.SnapshotRecord{Pool: pool, Volume: s.Volume, Time: time.Now().UTC()}
 		if err = volumes.CreateSnapshot(ctx, s); err == nil {
 			record.Size, err = volumes.Size(ctx, s.Volume)
@@ -42,6 +49,23 @@ func (c connection) createSnapshot(ctx context.Context, pool string, s ceph.Snap
 		}
 	}
 	return &csi.CreateSnapshotResponse{Snapshot: describeSnapshot(s.Name, record)}, err
+}
+
+func (c connection) checkSnapshotLimit(ctx context.Context, pool, volume string) error {
+	records, err := c.client().SnapshotRecords(ctx, "")
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(records, func(_ string, r ceph.SnapshotRecord) bool { return r.Volume != volume })
+	limit := cephapi.MaxReplicatedSnapshots
+	if pool == cephapi.Shared {
+		limit = cephapi.MaxSharedSnapshots
+	}
+	if len(records) >= limit {
+		return status.Errorf(codes.ResourceExhausted, "the volume %s has %d snapshots, and a %s volume can have %d: delete older VolumeSnapshots",
+			volume, len(records), pool, limit)
+	}
+	return nil
 }
 
 func (c connection) deleteSnapshot(ctx context.Context, name string) error {

@@ -45,9 +45,10 @@ func (a Access) Client() ceph.Client {
 
 // Attachment is an attachment of the calling node.
 type Attachment struct {
-	Volume  string `json:"volume"`
-	ID      string `json:"id"`
-	Revoked bool   `json:"revoked,omitempty"`
+	Volume string `json:"volume"`
+	ID     string `json:"id"`
+	// Revoked means that the client can no longer write. It is also set if Ceph has evicted the client.
+	Revoked bool `json:"revoked,omitempty"`
 }
 
 // ReleaseRequest states that the calling node has no client of an attachment, and will never start one.

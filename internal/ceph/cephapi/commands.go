@@ -66,7 +66,7 @@ type Status struct {
 	Monitors   []netip.AddrPort `json:"monitors,omitempty"`
 	BlockPool  string           `json:"blockPool,omitempty"`
 	FileSystem string           `json:"fileSystem,omitempty"`
-	// Health is Ceph's own summary, such as HEALTH_OK. It is empty if Ceph does not answer.
+	// Health is Ceph's own summary, such as HEALTH_OK. It is empty unless a majority of the monitors answers.
 	Health    string      `json:"health,omitempty"`
 	Bytes     int64       `json:"bytes"`
 	UsedBytes int64       `json:"usedBytes"`

@@ -28,6 +28,8 @@ func hostRoute[Request, Response any](name string) hostapi.Route[Request, Respon
 // InspectRequest may name a disk to inspect.
 type InspectRequest struct {
 	Device string `json:"device,omitempty"`
+	// OpenPort asks for a TestPort.
+	OpenPort bool `json:"openPort,omitempty"`
 }
 
 // HostState is the input of the preflight check.
@@ -44,6 +46,10 @@ type HostState struct {
 	// MonitorPortError says why no new monitor can listen, and DiskError why the disk cannot be used.
 	MonitorPortError string `json:"monitorPortError,omitempty"`
 	DiskError        string `json:"diskError,omitempty"`
+	// MonitorSpaceError says why a new monitor would refuse to start.
+	MonitorSpaceError string `json:"monitorSpaceError,omitempty"`
+	// TestPort is a port of Ceph's daemons that accepts one connection, so that the peer can test the firewall.
+	TestPort uint16 `json:"testPort,omitempty"`
 }
 
 // InstallRequest selects the packages to install. Those of the client are always included.

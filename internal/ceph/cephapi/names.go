@@ -22,12 +22,27 @@ const (
 // MonitorPort is the port of a monitor for Ceph's protocol version 2.
 const MonitorPort = 3300
 
+// The other daemons take the first free ports of this range.
+const (
+	FirstDaemonPort = 6800
+	LastDaemonPort  = 7568
+)
+
+// The numbers of VolumeSnapshots that a volume may have. The kernel can map an image with at most 510 snapshots, and CephFS
+// allows 100. The rest is for backups and clones.
+const (
+	MaxReplicatedSnapshots = 450
+	MaxSharedSnapshots     = 90
+)
+
 // The memory that a node reserves for Ceph's daemons, in bytes.
 const (
 	// MonitorMemory covers a monitor, a manager and a metadata server.
 	MonitorMemory     = 3 << 30
 	DefaultDiskMemory = 4 << 30
 	MinDiskMemory     = 1 << 30
+	// AdvisedDiskMemory leaves an OSD the target of 2 GiB, below which Ceph's hardware recommendations expect it to be slow.
+	AdvisedDiskMemory = 2560 << 20
 )
 
 // ParseHandle splits the handle of a volume or snapshot.

@@ -169,6 +169,7 @@ func (c *Cluster) startDaemon(t *testing.T, host, kind, id string) {
 	output, err := os.Create(c.path(kind + "." + id + ".stderr"))
 	must(t, err)
 	defer output.Close()
+	daemon.Dir = "/" // Debian 13's osd_class_dir is relative to the root directory.
 	daemon.Stderr, daemon.SysProcAttr = output, &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUTS}
 	must(t, daemon.Start())
 	c.daemonsByHost[host] = append(c.daemonsByHost[host], daemon.Process)

@@ -10,6 +10,10 @@ var (
 		Code: "ceph-unhealthy", Severity: SeverityWarning, Title: "Ceph reports a problem", Page: "storage/ceph-operations.md#solve-problems",
 		NextStep: "See `controld storage` and `ceph health detail`.",
 	})
+	CephHealthUnknown = define(Definition{
+		Code: "ceph-health-unknown", Severity: SeverityWarning, Title: "Ceph's health is not known", Page: "storage/ceph-operations.md#solve-problems",
+		NextStep: "Run `ceph status` on a host with a monitor. If it answers, check the load of the peers and their network.",
+	})
 	CephFillingUp = define(Definition{
 		Code: "ceph-filling-up", Severity: SeverityWarning, Title: "Ceph is running out of space", Page: "storage/ceph-operations.md#solve-problems",
 		NextStep: "Delete volumes or snapshots, or run `controld storage disk add` for each host.",
