@@ -54,6 +54,7 @@ type attachments struct {
 	wake chan struct{}
 	// closed has the IDs of the clients that have ended their sessions.
 	closed sync.Map
+	tasks  tasks
 }
 
 func (s *attachments) path(id string) string { return filepath.Join(s.dir, id+".json") }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -43,7 +42,7 @@ func (d backupDriver) WithLeader(leader hostapi.Target) sitebackup.VolumeDriver 
 }
 
 // jobDir has the mount points of jobs, and the records of their freezes.
-func (d backupDriver) jobDir() string { return filepath.Join(d.dir, "jobs") }
+func (s *attachments) jobDir() string { return filepath.Join(s.dir, "jobs") }
 
 // Recover only thaws. It leaves the clients to runCleanup, because they can hang while Ceph is unavailable.
 func (d backupDriver) Recover(context.Context) error { return freeze.Recover(d.jobDir()) }
@@ -152,13 +151,8 @@ func (a *attachment) describe(ctx context.Context, rawBlock bool) (sitebackup.Vi
 		space, err := usage.Space(ctx, a.Target)
 		return sitebackup.View{Path: a.Target, Bytes: space.Used}, err
 	}
-	device, err := os.Open(a.device())
-	if err != nil {
-		return sitebackup.View{}, err
-	}
-	defer device.Close()
-	size, err := device.Seek(0, io.SeekEnd)
-	return sitebackup.View{Path: device.Name(), Block: true, Bytes: size}, err
+	size, err := deviceSize(a.device())
+	return sitebackup.View{Path: a.device(), Block: true, Bytes: size}, err
 }
 
 // flush writes the kernel's cache of a volume to Ceph.

@@ -63,6 +63,7 @@ func (s *attachments) disconnect(ctx context.Context, a *attachment) error {
 	if err := s.save(a); err != nil {
 		return err
 	}
+	s.tasks.stop(ctx, trimKey(a.Target))
 	fuse := s.fuseClient(a)
 	usesFUSE := a.usesFUSE()
 	killed := usesFUSE && (!a.Ready || isDisconnected(ctx, a.Target))

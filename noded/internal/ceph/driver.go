@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
@@ -27,7 +28,14 @@ type driver struct {
 	csi.UnimplementedNodeServer
 	*attachments
 	locks disks.NameLocks
+	// serving ends when noded stops.
+	serving context.Context
 }
+
+// stageTimeout limits a mount, which continues when its call has timed out. Checking a large file system takes long.
+const stageTimeout = time.Hour
+
+func stageKey(target string) taskKey { return taskKey{kind: "stage", target: target} }
 
 func (d *driver) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
 	return &csi.NodeGetInfoResponse{NodeId: d.node, AccessibleTopology: &csi.Topology{Segments: map[string]string{cephapi.ClientLabel: "true"}}}, nil
@@ -80,7 +88,20 @@ func (d *driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	target := r.GetStagingTargetPath()
-	return &csi.NodeStageVolumeResponse{}, d.withTarget(ctx, target, func(old *attachment) error {
+	staging := d.tasks.start(d.serving, stageKey(target), func(background context.Context) error {
+		background, cancel := context.WithTimeout(background, stageTimeout)
+		defer cancel()
+		err := d.stage(background, pool, volume, target, spec)
+		if err != nil && ctx.Err() != nil && !errors.Is(background.Err(), context.Canceled) {
+			d.log.Warn("cannot mount a volume on Ceph", "volume", volume, "err", err)
+		}
+		return err
+	})
+	return &csi.NodeStageVolumeResponse{}, staging.wait(ctx)
+}
+
+func (d *driver) stage(ctx context.Context, pool, volume, target string, spec mountSpec) error {
+	return d.withTarget(ctx, target, func(old *attachment) error {
 		if mounted, err := mounts.Is(target); err != nil || old != nil && old.Ready && !old.Closing && (mounted || spec.rawBlock && old.mapping() != "") {
 			return err
 		}
@@ -110,6 +131,7 @@ func (d *driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 }
 
 func (d *driver) NodeUnstageVolume(ctx context.Context, r *csi.NodeUnstageVolumeRequest) (*csi.NodeUnstageVolumeResponse, error) {
+	d.tasks.stop(ctx, stageKey(r.GetStagingTargetPath()))
 	return &csi.NodeUnstageVolumeResponse{}, d.withTarget(ctx, r.GetStagingTargetPath(), func(a *attachment) error {
 		if a == nil {
 			return nil
@@ -168,7 +190,7 @@ func (d *driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRe
 	response := &csi.NodeExpandVolumeResponse{}
 	return response, d.withTarget(ctx, r.GetStagingTargetPath(), func(a *attachment) (err error) {
 		if a != nil && a.Pool == cephapi.Replicated && r.GetVolumeCapability().GetBlock() == nil {
-			response.CapacityBytes, err = a.growFileSystem(r.GetCapacityRange().GetRequiredBytes())
+			response.CapacityBytes, err = a.growFileSystem(ctx, r.GetCapacityRange().GetRequiredBytes())
 		}
 		return err
 	})

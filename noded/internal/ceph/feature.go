@@ -108,9 +108,10 @@ func (c *Client) serve(ctx context.Context) error {
 	defer cancel(nil)
 	server := grpc.NewServer()
 	defer server.Stop()
-	csi.RegisterNodeServer(server, &driver{attachments: c.attachments})
+	csi.RegisterNodeServer(server, &driver{attachments: c.attachments, serving: ctx})
 	running.Go(func() { cancel(server.Serve(listener)) })
 	running.Go(func() { c.attachments.runReleases(ctx) })
+	running.Go(func() { c.attachments.runTrims(ctx) })
 	running.Go(func() { c.backups.runCleanup(ctx) })
 	if err := c.Register(ctx, socket); err != nil {
 		return err

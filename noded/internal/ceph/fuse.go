@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
@@ -42,7 +43,7 @@ func (f fuseClient) mount(ctx context.Context, access cephapi.Access, target str
 		"--property=After=network-online.target remote-fs-pre.target", "--property=Before=noded.service containerd.service", "--property=TimeoutStopSec=20", cephFUSE.Name,
 	}, access.Client().Options()...)
 	// By default, ceph-fuse fails during the failover of a metadata server instead of waiting for it.
-	args = append(args, "--fuse-require-active-mds=false", "--admin-socket="+f.socket, "--log-file=", "--err-to-syslog=true", "--client-fs="+access.FileSystem, "--client-mountpoint="+access.Path, target)
+	args = append(args, "--fuse-require-active-mds=false", ceph.ACLOption, "--admin-socket="+f.socket, "--log-file=", "--err-to-syslog=true", "--client-fs="+access.FileSystem, "--client-mountpoint="+access.Path, target)
 	if _, err := (hosttool.Tool{Name: "systemd-run", Package: "systemd", Input: access.Key}).Run(ctx, args...); err != nil {
 		return "", fmt.Errorf("mount the volume with ceph-fuse: %w: see `controld storage`", err)
 	}

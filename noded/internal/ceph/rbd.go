@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -87,38 +86,37 @@ func (a *attachment) unmapImage(ctx context.Context) error {
 
 // mountImage formats a new volume. It never formats one that has lost its superblock.
 func (a *attachment) mountImage(ctx context.Context, access cephapi.Access, fsType string, options []string) error {
-	device, err := os.Open(a.device())
+	device := a.device()
+	size, err := deviceSize(device)
 	if err != nil {
 		return err
 	}
-	defer device.Close()
-	start := make([]byte, blankBytes)
-	size, err := device.Seek(0, io.SeekEnd)
-	if n, readErr := device.ReadAt(start, 0); err != nil || n < min(len(start), int(size)) {
-		return fmt.Errorf("read the volume: %w", errors.Join(err, readErr))
+	start, err := readStart(ctx, device, size)
+	if err != nil {
+		return err
 	}
-	if err := formatIfNew(ctx, access, device.Name(), cmp.Or(fsType, "ext4"), start); err != nil {
+	if err := formatIfNew(ctx, access, device, cmp.Or(fsType, "ext4"), []byte(start)); err != nil {
 		return fmt.Errorf("format the volume: %w", err)
 	}
-	state, err := filesystem.ReadState(device)
+	state, err := readState(ctx, device, size)
 	if err == nil && state.FSType == "" {
 		err = errors.New("the volume has data, but no ext4 or xfs file system: inspect it with `rbd device map` while no pod uses it")
 	}
 	if err == nil {
-		err = state.Repair(ctx, device.Name(), size)
+		err = state.Repair(ctx, device, size)
 	}
 	if err != nil {
 		return err
 	}
 	all := strings.Trim(strings.Join(append([]string{filesystem.Options(state.FSType)}, options...), ","), ",")
-	if _, err := mountTool.Run(ctx, "-t", state.FSType, "-o", cmp.Or(all, "defaults"), device.Name(), a.Target); err != nil {
+	if _, err := mountTool.Run(ctx, "-t", state.FSType, "-o", cmp.Or(all, "defaults"), device, a.Target); err != nil {
 		return err
 	}
-	_ = os.Remove(filepath.Join(a.Target, "lost+found")) // Databases require an empty directory. It stays unless it is empty.
-	if size-state.Size < 1<<20 || strings.Contains(","+all+",", ",ro,") {
-		return nil
+	_, _ = rmdir.Run(ctx, "--", filepath.Join(a.Target, "lost+found")) // Databases require an empty directory. It stays unless it is empty.
+	if strings.Contains(","+all+",", ",ro,") {
+		return ctx.Err()
 	}
-	return filesystem.Grow(state.FSType, a.Target, device, size) // A copy can be larger than its source.
+	return growMounted(ctx, device, a.Target, size) // A copy can be larger than its source.
 }
 
 // hasCompleteFileSystem takes the start of a volume. mkfs.ext4 writes its superblock last, and mkfs.xfs clears sb_inprogress.
@@ -165,25 +163,17 @@ func (s *attachments) unmapStrays(ctx context.Context) (errs error) {
 }
 
 // growFileSystem returns the new size.
-func (a *attachment) growFileSystem(required int64) (int64, error) {
-	if err := os.WriteFile(filepath.Join(rbdDevices, a.mapping(), "refresh"), []byte("1"), 0); err != nil {
-		return 0, err
+func (a *attachment) growFileSystem(ctx context.Context, required int64) (int64, error) {
+	refresh := hosttool.Tool{Name: "tee", Package: "coreutils", Input: "1"} // The write waits for Ceph.
+	if _, err := refresh.Run(ctx, filepath.Join(rbdDevices, a.mapping(), "refresh")); err != nil {
+		return 0, fmt.Errorf("read the volume's new size: %w", err)
 	}
-	device, err := os.Open(a.device())
+	size, err := deviceSize(a.device())
 	if err != nil {
 		return 0, err
 	}
-	defer device.Close()
-	size, err := device.Seek(0, io.SeekEnd)
-	if err == nil && size < required {
-		err = fmt.Errorf("the volume has only %d bytes in Ceph", size)
+	if size < required {
+		return 0, fmt.Errorf("the volume has only %d bytes in Ceph", size)
 	}
-	if err != nil {
-		return 0, err
-	}
-	state, err := filesystem.ReadState(device)
-	if err != nil {
-		return 0, err
-	}
-	return size, filesystem.Grow(state.FSType, a.Target, device, size)
+	return size, growMounted(ctx, a.device(), a.Target, size)
 }

@@ -78,3 +78,11 @@ func TestCheckNoFormerOSD_FindsDisksThatCephVolumeCouldErase(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckFreePercent_RefusesWhatAMonitorWould(t *testing.T) {
+	for percent, want := range map[uint64]bool{5: true, 6: false} {
+		if err := checkFreePercent("/var/lib", percent); (err != nil) != want {
+			t.Errorf("%d%% free: got %v, want a refusal: %t", percent, err, want)
+		}
+	}
+}

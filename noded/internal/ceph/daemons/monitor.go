@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 )
@@ -125,6 +127,32 @@ func startWithKey(ctx context.Context, kind, id, key string) error {
 		}
 	}
 	return start(ctx, kind, id)
+}
+
+// criticalFreePercent is Ceph's mon_data_avail_crit, at which a monitor stops and refuses to start.
+const criticalFreePercent = 5
+
+// checkMonitorSpace checks the file system of the last of the directories that exists.
+func checkMonitorSpace(dirs ...string) error {
+	for _, dir := range slices.Backward(dirs) {
+		var st unix.Statfs_t
+		err := unix.Statfs(dir, &st)
+		if errors.Is(err, unix.ENOENT) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("read the free space of %s: %w", dir, err)
+		}
+		return checkFreePercent(dir, st.Bavail*100/max(st.Blocks, 1))
+	}
+	return nil
+}
+
+func checkFreePercent(dir string, percent uint64) error {
+	if percent <= criticalFreePercent {
+		return fmt.Errorf("only %d%% of %s are free, and a monitor stops at %d%%: free at least 15%%", percent, dir, criticalFreePercent)
+	}
+	return nil
 }
 
 // startMonitor creates a monitor's store in another directory first, so that an existing one is always complete.

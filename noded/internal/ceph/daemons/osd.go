@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/lvmfilter"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
@@ -78,7 +79,11 @@ func checkEmpty(ctx context.Context, path string) error {
 	if info.Mode().IsRegular() || (hosttool.Tool{Name: "lvs"}).Find() != nil {
 		return nil
 	}
-	volumes, err := run(ctx, "lvs", "--noheadings", "--options=devices,lv_tags")
+	filter, err := lvmfilter.Arguments(ctx)
+	if err != nil {
+		return err
+	}
+	volumes, err := run(ctx, append([]string{"lvs", "--noheadings", "--options=devices,lv_tags"}, filter...)...)
 	return cmp.Or(err, checkNoFormerOSD(volumes, configuredFSID(), daemonIDs("osd")))
 }
 
@@ -123,7 +128,7 @@ func createOSD(ctx context.Context, c cephapi.OSDConfig) (int, error) {
 	if err == nil && info.Mode().IsRegular() {
 		err = createOnFile(ctx, c.Device, osdUUID)
 	} else if err == nil {
-		_, err = run(ctx, "ceph-volume", "lvm", "create", "--bluestore", "--osd-fsid", osdUUID, "--data", c.Device)
+		err = runCephVolume(ctx, "lvm", "create", "--bluestore", "--osd-fsid", osdUUID, "--data", c.Device)
 	}
 	if err != nil {
 		return 0, errors.Join(fmt.Errorf("create the OSD: %w", err), removeUnstartedOSDs(ctx, earlier))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -51,6 +52,14 @@ func inspect(ctx context.Context, request cephapi.InspectRequest) (s cephapi.Hos
 	if request.Device != "" {
 		if err := checkDisk(ctx, request.Device); err != nil {
 			s.DiskError = err.Error()
+		}
+	}
+	if err := checkMonitorSpace(filepath.Dir(dataRoot), dataRoot, dataRoot+"/mon"); err != nil {
+		s.MonitorSpaceError = err.Error()
+	}
+	if request.OpenPort {
+		if s.TestPort, err = openTestPort(); err != nil {
+			return s, err
 		}
 	}
 	s.Hostname, err = os.Hostname()
