@@ -25,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks/filesystem"
 	"github.com/tripod-cluster/tripod/internal/disks/backuppool"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/lvmfilter"
 )
 
 // Config configures a Pool.
@@ -58,6 +59,11 @@ var _ disks.Backend = (*Pool)(nil)
 // New returns a pool for a volume group, which need not exist yet.
 func New(c Config) *Pool {
 	run := func(ctx context.Context, args ...string) (string, error) {
+		filter, err := lvmfilter.Arguments(ctx)
+		if err != nil {
+			return "", err
+		}
+		args = slices.Insert(slices.Clone(args), 1, filter...)
 		// Never kill a command that changes the metadata, which all volumes of the group share. Reports can be killed
 		// safely.
 		return hosttool.Tool{Name: "lvm", Package: "lvm2", Leave: args[0] != "vgs" && args[0] != "lvs"}.Run(ctx, args...)
