@@ -13,5 +13,6 @@
 // away no available pod when maxUnavailable nodes are without one, and has at
 // most maxSurge nodes with two; a pod that is not available is replaced at once.
 // A pod that fails is deleted with a growing pause, by node, so that one that
-// always fails does not keep the API server busy.
+// always fails does not keep the API server busy. Until then, its node gets no
+// new pod.
 package daemonset

@@ -127,8 +127,15 @@ func (f fitter) fit(node *corev1.Node) (run, stay bool) {
 	return run, stay
 }
 
+// tolerated is false for a NoExecute taint that is tolerated for no time, because each new pod would be evicted at once.
+// As for the eviction, the first matching toleration counts.
 func tolerated(tolerations []corev1.Toleration, taint *corev1.Taint) bool {
-	return slices.ContainsFunc(tolerations, func(t corev1.Toleration) bool {
+	i := slices.IndexFunc(tolerations, func(t corev1.Toleration) bool {
 		return t.ToleratesTaint(klog.Background(), taint, true)
 	})
+	if i < 0 {
+		return false
+	}
+	seconds := tolerations[i].TolerationSeconds
+	return taint.Effect != corev1.TaintEffectNoExecute || seconds == nil || *seconds > 0
 }

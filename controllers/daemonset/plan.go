@@ -224,7 +224,7 @@ func (s state) surge(maxSurge int) []string {
 		updated, outdated, _ := s.oldest(n)
 		switch {
 		case outdated == nil || !n.run:
-		case updated != nil:
+		case updated != nil, slices.ContainsFunc(n.pods, awaitsDeletion):
 			maxSurge--
 		case !s.available(outdated):
 			create = append(create, n.name)
@@ -233,6 +233,12 @@ func (s state) surge(maxSurge int) []string {
 		}
 	}
 	return append(create, spare[:min(len(spare), max(maxSurge, 0))]...)
+}
+
+// awaitsDeletion reports whether a pod has ended and is kept until its backoff is over. No pod is created beside it,
+// because the backoff delays only deletions.
+func awaitsDeletion(pod *corev1.Pod) bool {
+	return podstate.Terminal(pod) && pod.DeletionTimestamp == nil
 }
 
 // irreplaceable returns the outdated pods to delete from nodes that accept no new pod, such as

@@ -100,6 +100,7 @@ func TestDecide(t *testing.T) {
 		"surge on a tainted node":          {change: surging(1), nodes: []*corev1.Node{newNode("n1", noSchedule), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old), podOn("n2", "b")}, delete: "a"},
 		"surge on a tainted node, unready": {change: surging(1), nodes: []*corev1.Node{newNode("n1", noSchedule), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old, notReady), podOn("n2", "b", notReady)}, delete: "a"},
 		"surge on a tainted node waits":    {change: surging(1), nodes: []*corev1.Node{newNode("n1", noSchedule), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old), podOn("n2", "b", notReady)}},
+		"surge waits for a rejected pod":   {change: surging(1), nodes: three, pods: append(slices.Clone(allOld), podOn("n1", "a2", failed, young)), backoff: time.Minute},
 		"surge has no third":               {change: surging(1), nodes: three[:1], pods: []*corev1.Pod{podOn("n1", "a", old), podOn("n1", "b", notReady), podOn("n1", "c", notReady, young)}, delete: "c"},
 	} {
 		ds := newSet()

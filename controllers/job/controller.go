@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
 	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
@@ -50,6 +51,7 @@ type controller struct {
 	writer   runtime.PodWriter
 	inFlight *runtime.Expectations
 	stripped *strippedPods
+	backoff  *podbackoff.Tracker
 	started  time.Time
 	events   record.EventRecorder
 	clock    clock.PassiveClock
@@ -74,7 +76,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		client: d.Client, jobs: jobs.Lister(), lister: pods.Lister(), pods: index,
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
 		inFlight: inFlight, stripped: newStrippedPods(), started: d.Clock.Now(),
-		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: q,
+		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: q, backoff: podbackoff.New(d.Clock, d.Recorder),
 	}
 	events := runtime.PodEvents{
 		Queue: batching{q}, Kind: kind.GroupKind(), InFlight: inFlight,
@@ -152,6 +154,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if apierrors.IsNotFound(err) {
 		c.inFlight.Forget(key)
 		c.ended.forget(key)
+		c.backoff.Forget(key)
 		return 0, nil
 	}
 	if err != nil {
@@ -182,7 +185,10 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if err := c.verify(ctx, s, stripped); err != nil {
 		return 0, err
 	}
+	delayed, delay := c.backoff.Observe(key, job, job, beingDeleted(rows))
+	s.delayed = len(delayed)
 	p := s.decide()
+	p.wait(delay)
 	var errs []error
 	if settled {
 		errs = append(errs, c.manage(ctx, key, job, p))
@@ -192,6 +198,17 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	}
 	errs = append(errs, c.strip(ctx, p.strip))
 	return p.again, errors.Join(errs...)
+}
+
+// beingDeleted returns the pods that are being deleted. They disappear once they are counted, so the backoff that is derived
+// from a Job's failed pods misses them.
+func beingDeleted(rows []*podtable.Row) (deleted []*podtable.Row) {
+	for _, row := range rows {
+		if row.DeletionTimestamp != nil {
+			deleted = append(deleted, row)
+		}
+	}
+	return deleted
 }
 
 // claim returns the pods of job, adopting and releasing where that is due.

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/util/retry"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
 	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
@@ -193,6 +194,7 @@ func TestCountedOnceWhileTheCacheChanges(t *testing.T) {
 	ctl := &controller{
 		client: c.Clientset, jobs: jobs.Lister(), lister: pods.Lister(), pods: index, ran: c.Deps().Elapsed,
 		inFlight: runtime.NewExpectations(c.Clock.Now), stripped: newStrippedPods(), started: c.Clock.Now(),
+		backoff: podbackoff.New(c.Clock, c.Events),
 	}
 	ctl.writer = runtime.PodWriter{Client: c.Clientset, Events: c.Events, InFlight: ctl.inFlight}
 	ctl.stripped.add(stale[0].UID)

@@ -22,5 +22,6 @@
 //
 // How long a failed pod's successor waits is worked out from the pods that are
 // there, so it holds over a change of the leader. Pods that were taken away by a
-// suspension or a lower parallelism count neither way.
+// suspension or a lower parallelism count neither way. Pods that a taint evicts
+// before they run do not stay, so their backoff is in memory (package podbackoff).
 package job

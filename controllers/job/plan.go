@@ -38,6 +38,8 @@ type state struct {
 	since func(time.Time) time.Duration
 	// incomplete is set while the cache does not yet show all pods that were created or deleted.
 	incomplete bool
+	// delayed is the number of pods that were evicted before they ran, and whose replacements are in backoff.
+	delayed int
 }
 
 // plan is what a Job needs, in this order.
@@ -395,11 +397,11 @@ func (s state) manage(p *plan, t tally) {
 		p.remove = append(p.remove, active[:excess]...)
 		return
 	}
-	need := want - len(active)
+	held := s.delayed
 	if onlyReplaceFailed(s.job) {
-		need -= t.terminating
+		held = max(held, t.terminating)
 	}
-	need = min(need, burst)
+	need := min(want-len(active)-held, burst)
 	if need <= 0 {
 		return
 	}
