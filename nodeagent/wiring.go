@@ -180,6 +180,7 @@ func (a *Agent) wireSources(b *hostDependencies, checkpoints *checkpoint.Store) 
 	})
 	a.fencing = a.newFencing(b, sources)
 	a.probes.Interrupted = a.fencing.Interrupted
+	b.volumes.BeforeWrite = a.exemptWhileMounting
 	a.watch = &apiWatch{
 		nodeName: cfg.NodeName, client: cfg.Client, sources: sources, mirrorPods: a.mirrors, node: a.node,
 		pods: a.workers.pods, status: a.status, observeNode: a.fencing.ObserveNode, log: cfg.Logger,

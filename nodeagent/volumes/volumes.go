@@ -51,6 +51,9 @@ type Manager struct {
 	Note func(about runtime.Object, reason, message string)
 	// Alone says whether a pod runs while no peer has answered: it starts without its tokens. It is set before first use, and may be left nil.
 	Alone func(*v1.Pod) bool
+	// BeforeWrite is called before Prepare formats or mounts a CSI or iSCSI volume, and an error prevents that. It is set
+	// before first use, and may be left nil.
+	BeforeWrite func(context.Context, *kind.Volume) error
 	// KubeletPods is the directory in which add-ons look for the volumes of pods: /var/lib/kubelet/pods. It is set
 	// before first use, and may be left empty.
 	KubeletPods string
@@ -180,6 +183,9 @@ func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *
 	dir := m.volumeDir(pod.UID, v.Name)
 	vol := m.newPluginVolume(pod, v)
 	vol.Container = c
+	if c == nil {
+		vol.BeforeWrite = m.BeforeWrite
+	}
 	switch {
 	case mirrors(v):
 		if made(dir) {

@@ -156,7 +156,9 @@ func (m *Manager) Mounted(ctx context.Context, uid types.UID) {
 	defer m.publisher.unlock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.recordOf(uid).Mounting = false
+	// The next update inspects the volumes, and so keeps the exemption without a gap if they need one.
+	r := m.recordOf(uid)
+	r.Mounting, r.ExemptWhileMounting = false, false
 	notify(m.resync)
 }
 

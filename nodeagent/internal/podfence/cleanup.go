@@ -40,7 +40,8 @@ func (m *Manager) cleanUp(ctx context.Context, status agentapi.Status) {
 	m.mu.Lock()
 	for uid := range affected {
 		r := m.recordOf(uid)
-		r.Volumes, r.Addresses, r.Mounting, r.Confirmed = nil, nil, false, ""
+		r.Volumes, r.Addresses, r.Confirmed = nil, nil, ""
+		r.Mounting, r.ExemptWhileMounting = false, false
 		if r.CleanedUp = !m.exempt(status, uid); r.CleanedUp && r.Exemption == podclass.UnfilterableStorage {
 			r.Exemption = ""
 		}

@@ -4,6 +4,7 @@
 //   - starts the agent and follows its status (manager.go);
 //   - tells it the addresses, cgroups and storage servers of all pods (workloads.go);
 //   - keeps a pod from mounting volumes and starting containers until the lease covers it (barrier.go);
+//   - keeps a pod from being replaced while it mounts a disk that the packet filter may not cover (mount_exemption.go);
 //   - removes the pods of a lost lease and their unwritten data (cleanup.go), or else resets the host (reboot.go).
 //
 // It does nothing while fencing is off. docs/decisions/0034-fencing-by-lease.md has the safety argument.
@@ -122,8 +123,9 @@ type Manager struct {
 	saved       savedState
 	records     map[types.UID]*record
 	operations  map[*operation]struct{}
-	status      agentapi.Status // the agent's last answer
-	agentErr    error           // set while the agent does not answer
+	earlyMounts map[types.UID]context.Context // see adoptEarlyMounts
+	status      agentapi.Status               // the agent's last answer
+	agentErr    error                         // set while the agent does not answer
 	publishErr  error
 	sentEnabled bool      // the agent exits only after a list that says that fencing is off
 	resumed     time.Time // when fenced pods were last known or assumed to be cut off
@@ -138,6 +140,7 @@ var errNoAnswer = errors.New("the fencing agent has not answered yet")
 func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, resync: make(chan struct{}, 1), operations: map[*operation]struct{}{}, agentErr: errNoAnswer}
 	m.metrics, m.publisher.turn = newMetrics(m), make(chan struct{}, 1)
+	m.earlyMounts = map[types.UID]context.Context{}
 	m.saved, m.records = m.load()
 	m.annotated = m.saved.enforcing
 	m.active.Store(m.annotated)

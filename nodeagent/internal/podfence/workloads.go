@@ -29,6 +29,8 @@ type record struct {
 	Volumes     []discard.Volume `json:"volumes,omitempty"`
 	// Mounting means that a mount has begun and not succeeded, so that the pod's storage servers are not known.
 	Mounting bool `json:"mounting,omitempty"`
+	// ExemptWhileMounting asks for an exemption until Mounting ends. See Manager.ExemptWhileMounting.
+	ExemptWhileMounting bool `json:"exemptWhileMounting,omitempty"`
 	// Confirmed is the epoch in which the control plane has confirmed that the pod is still assigned to this node.
 	Confirmed string `json:"confirmed,omitempty"`
 	// CleanedUp means that a cleanup has removed the pod, so that it may run elsewhere unless Confirmed is set again.
@@ -154,6 +156,7 @@ func (m *Manager) recordOf(uid types.UID) *record {
 func (m *Manager) merge(snapshot Snapshot, number uint64) (exempted []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.adoptEarlyMounts()
 	for uid := range snapshot.Pods {
 		m.recordOf(uid)
 	}
@@ -211,7 +214,7 @@ func (m *Manager) workloads(complete bool) agentapi.Workloads {
 		r := m.records[uid]
 		pod := agentapi.Pod{
 			UID: string(uid), Name: r.Name, Cgroup: r.Cgroup, Addresses: r.Addresses, HostNetwork: r.HostNetwork, UnknownStorage: r.incomplete(),
-			WantsExemption: r.Exemption != "" || slices.Contains(m.saved.Exempt, uid),
+			WantsExemption: r.Exemption != "" || r.ExemptWhileMounting || slices.Contains(m.saved.Exempt, uid),
 			// The agent does not know the exemptions from before a reboot.
 			Static: r.Exemption == podclass.StaticPod || m.exempt(m.status, uid) && !slices.Contains(m.status.Exempt, string(uid)),
 		}

@@ -139,6 +139,9 @@ func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Location, er
 	if err != nil {
 		return location, err
 	}
+	if err := v.AwaitWritePermission(ctx); err != nil {
+		return location, err
+	}
 	return location, m.withVolumeLock(ctx, v.key(), func(ctx context.Context) error {
 		if published, err := m.isPublished(v); err != nil || published {
 			return err

@@ -1,6 +1,7 @@
 package csi
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
 // Pods on a node share one staged volume, which is unstaged after the last pod.
@@ -34,6 +36,22 @@ func TestMount_PodsShareStagedVolume(t *testing.T) {
 	r.mustReleasePodVolumes("b")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
+}
+
+func TestPrepare_NoDriverCallWithoutWritePermission(t *testing.T) {
+	r := newFixture(t)
+	m, pod := r.newManagerAndPod(r.Volumes, r.newPodVolume("a", "v"))
+	refusal := errors.New("the exemption is not recorded")
+	m.BeforeWrite = func(context.Context, *kind.Volume) error { return refusal }
+	if err := m.Prepare(t.Context(), pod); !errors.Is(err, refusal) || r.callCount("NodeStageVolume", "v") != 0 {
+		t.Fatalf("got %v and %d stage calls, want the refusal and no call", err, r.callCount("NodeStageVolume", "v"))
+	}
+	m.BeforeWrite = func(context.Context, *kind.Volume) error { return nil }
+	r.requireNoError(m.Prepare(t.Context(), pod))
+	// A published volume needs no permission, so that noded can adopt its pod without a control plane.
+	m.BeforeWrite = func(context.Context, *kind.Volume) error { return refusal }
+	r.requireNoError(m.Prepare(t.Context(), pod))
+	r.requireNoError(m.Release(t.Context(), pod.UID))
 }
 
 // Staging is an optional driver capability.

@@ -117,6 +117,9 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error)
 		place.Path = device
 		return place, nil
 	}
+	if err := v.AwaitWritePermission(ctx); err != nil {
+		return place, err
+	}
 	spec := blockdevice.Spec{Device: device, Type: src.FSType, ReadOnly: place.ReadOnly}
 	if v.PV != nil {
 		spec.Options = kind.MountOptions(v.PV)

@@ -30,6 +30,17 @@ type Volume struct {
 	Warn func(reason, message string)
 	// Note records a Normal event on the pod and on its PVC. It may be nil.
 	Note func(reason, message string)
+	// BeforeWrite is set by the volume manager, and may be nil. Plugins call it through AwaitWritePermission.
+	BeforeWrite func(context.Context, *Volume) error
+}
+
+// AwaitWritePermission must return nil before a plugin formats or mounts a disk that another host can use too. Fencing
+// uses it to keep that host away.
+func (v *Volume) AwaitWritePermission(ctx context.Context) error {
+	if v.BeforeWrite == nil {
+		return nil
+	}
+	return v.BeforeWrite(ctx, v)
 }
 
 // FSGroup returns the pod's fsGroup, or nil if it is not set.
