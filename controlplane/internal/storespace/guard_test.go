@@ -29,13 +29,14 @@ type testPeer struct {
 	measured, actual int64 // the live heap at the last collection and now, in MiB
 	collections      uint64
 	others           []raftfsm.PeerStatus
+	leader           raftfsm.PeerID
 }
 
 func newTestPeer(liveMiB int64) *testPeer {
 	p := &testPeer{capacity: 1 << 30, measured: liveMiB, actual: liveMiB}
 	p.Memory = &MemoryMonitor{
 		Store: store.New(store.Options{}), Self: 1, Name: "first", Log: slog.New(slog.DiscardHandler),
-		Status: func(context.Context) raftfsm.Status { return raftfsm.Status{Peers: p.others} },
+		Status: func(context.Context) raftfsm.Status { return raftfsm.Status{Peers: p.others, Leader: p.leader} },
 		Process: Process{
 			Live:     func() (int64, uint64) { return p.measured << 20, p.collections },
 			Capacity: func() uint64 { return p.capacity },
@@ -206,6 +207,36 @@ func TestMemoryMonitor_NamesThePeerWithTheLargestHeap(t *testing.T) {
 		p.Memory.poll(t.Context())
 		if got := p.Memory.Warnings()[0].Message; !strings.Contains(got, want) || !strings.Contains(got, "memory of peer first") {
 			t.Errorf("got %q, want %q and the limit of peer first", got, want)
+		}
+	}
+}
+
+func TestMemoryMonitor_OneFollowersHeapRefusesNothing(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		heapsMiB [3]int64 // of this peer and the two others; the limit is 512
+		leader   raftfsm.PeerID
+		want     health.Code
+	}{
+		{name: "another follower", heapsMiB: [3]int64{100, 200, 700}, leader: 2, want: health.PeerMemoryLow},
+		{name: "a follower of this peer", heapsMiB: [3]int64{200, 700, 100}, leader: 1, want: health.PeerMemoryLow},
+		{name: "this follower", heapsMiB: [3]int64{700, 200, 100}, leader: 2, want: health.PeerMemoryLow},
+		{name: "both followers", heapsMiB: [3]int64{600, 200, 700}, leader: 2, want: health.ObjectsRefused},
+		{name: "the leader", heapsMiB: [3]int64{100, 700, 100}, leader: 2, want: health.ObjectsRefused},
+		{name: "the leader and a follower", heapsMiB: [3]int64{100, 600, 700}, leader: 2, want: health.ObjectsRefused},
+		{name: "a leader that reports nothing", heapsMiB: [3]int64{100, 0, 700}, leader: 2, want: health.ObjectsRefused},
+	} {
+		p := newTestPeer(c.heapsMiB[0])
+		p.leader = c.leader
+		for i, used := range c.heapsMiB[1:] {
+			p.others = append(p.others, raftfsm.PeerStatus{
+				Member: raftfsm.Member{ID: raftfsm.PeerID(i + 2)}, Reachable: true, Memory: raftfsm.MemoryUsage{Used: used << 20, Capacity: 1 << 30},
+			})
+		}
+		p.Memory.poll(t.Context())
+		warnings, refusing := p.Memory.Warnings(), p.currentBudget(p.Memory.usage()) != nil
+		if len(warnings) != 1 || warnings[0].Code != c.want || refusing != (c.want == health.ObjectsRefused) {
+			t.Errorf("large heap on %s: got %v and refusals: %t, want %s", c.name, warnings, refusing, c.want)
 		}
 	}
 }

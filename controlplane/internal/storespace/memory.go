@@ -35,6 +35,9 @@ type Process struct {
 // MemoryMonitor compares the highest memory use of any peer with the memory of the smallest one. All peers hold the same
 // objects, and any of them may become the leader. It measures the heap, because a decoded and indexed object can take
 // many times its stored size. All exported fields are required.
+//
+// The largest heap does not count if it is a follower's. The leader holds all objects and the controllers' caches too,
+// so objects cannot be the cause of that follower's excess, and refusing them would not help it.
 type MemoryMonitor struct {
 	Process Process
 	Store   *store.Store
@@ -45,6 +48,7 @@ type MemoryMonitor struct {
 
 	mu     sync.Mutex
 	others map[raftfsm.PeerID]peerMemory
+	leader raftfsm.PeerID // at the last poll
 }
 
 type peerMemory struct {
@@ -59,17 +63,30 @@ func (m *MemoryMonitor) Local() raftfsm.MemoryUsage {
 }
 
 func (m *MemoryMonitor) usage() usage {
-	u := usage{MemoryUsage: m.Local(), largestHeapPeer: m.Name, smallestPeer: m.Name, storeSize: m.Store.Size()}
+	self := peerMemory{m.Local(), m.Name}
+	u := usage{MemoryUsage: self.MemoryUsage, smallestPeer: m.Name, storeSize: m.Store.Size()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	largest, second := self, peerMemory{}
 	for _, other := range m.others {
-		if other.Used > u.Used {
-			u.Used, u.largestHeapPeer = other.Used, other.name
+		if other.Used > largest.Used {
+			largest, second = other, largest
+		} else if other.Used > second.Used {
+			second = other
 		}
 		if other.Capacity > 0 && (other.Capacity < u.Capacity || u.Capacity == 0) {
 			u.Capacity, u.smallestPeer = other.Capacity, other.name
 		}
 	}
+	leader := m.others[m.leader]
+	if m.leader == m.Self {
+		leader = self
+	}
+	u.largestHeap = largest
+	if leader.Used > 0 && leader.Used < largest.Used {
+		largest = second
+	}
+	u.Used, u.countedPeer = largest.Used, largest.name
 	return u
 }
 
@@ -104,11 +121,11 @@ func (m *MemoryMonitor) Run(ctx context.Context) error {
 }
 
 func (m *MemoryMonitor) poll(ctx context.Context) {
-	peers := m.Status(ctx).Peers
+	status := m.Status(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	others := map[raftfsm.PeerID]peerMemory{}
-	for _, p := range peers {
+	for _, p := range status.Peers {
 		if !p.Reachable { // The objects must still fit when that peer returns.
 			p.Memory.Capacity = m.others[p.Member.ID].Capacity
 		}
@@ -116,7 +133,7 @@ func (m *MemoryMonitor) poll(ctx context.Context) {
 			others[p.Member.ID] = peerMemory{p.Memory, p.Member.Name}
 		}
 	}
-	m.others = others
+	m.others, m.leader = others, status.Leader
 }
 
 // collectionTrigger forces a garbage collection when the last one may be on the wrong side of the limit. Go collects
@@ -151,6 +168,10 @@ func (m *MemoryMonitor) Warnings() []health.Warning {
 		return []health.Warning{health.New(health.ObjectsRefused, "", u.refusal())}
 	case u.Capacity > 0 && u.Used >= u.memoryLimit()/10*9:
 		return []health.Warning{health.Newf(health.PeerMemoryLow, u.smallestPeer, "new objects will soon be refused: %s; %s", u.describeMemory(), advice)}
+	case u.Capacity > 0 && u.largestHeap.Used >= u.memoryLimit():
+		return []health.Warning{health.Newf(health.PeerMemoryLow, u.largestHeap.name,
+			"%d MiB are in use on peer %s, but at most %d MiB on the others, and new objects are refused if it becomes the leader: restart its controld",
+			u.largestHeap.Used>>20, u.largestHeap.name, u.Used>>20)}
 	}
 	return nil
 }
@@ -159,7 +180,7 @@ func (m *MemoryMonitor) Warnings() []health.Warning {
 func (m *MemoryMonitor) Metrics() []prometheus.Collector {
 	return []prometheus.Collector{
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "controld_memory_live_bytes", Help: "Largest live heap among the peers, in bytes."},
-			func() float64 { return float64(m.usage().Used) }),
+			func() float64 { return float64(m.usage().largestHeap.Used) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "controld_memory_limit_bytes", Help: "Live heap at which new objects are refused, in bytes."},
 			func() float64 { return float64(m.usage().memoryLimit()) }),
 	}

@@ -22,9 +22,10 @@ const advice = "delete or scale down what is not needed, or give the peers more 
 // usage is the cluster's use of memory and of the store, in bytes.
 type usage struct {
 	raftfsm.MemoryUsage
-	largestHeapPeer string // the peer that Used is from
-	smallestPeer    string // the peer that Capacity is from
-	storeSize       int64
+	countedPeer  string     // the peer that Used is from
+	largestHeap  peerMemory // of all peers, whether or not it counts
+	smallestPeer string     // the peer that Capacity is from
+	storeSize    int64
 }
 
 // memoryLimit leaves the other half for garbage, requests, a restart and the deletion of objects.
@@ -60,7 +61,7 @@ func (u usage) share(divisor, most int64) int64 {
 }
 
 func (u usage) describeMemory() string {
-	return fmt.Sprintf("%d MiB are in use on peer %s, and the limit is %d MiB, half of the memory of peer %s", u.Used>>20, u.largestHeapPeer, u.memoryLimit()>>20, u.smallestPeer)
+	return fmt.Sprintf("%d MiB are in use on peer %s, and the limit is %d MiB, half of the memory of peer %s", u.Used>>20, u.countedPeer, u.memoryLimit()>>20, u.smallestPeer)
 }
 
 func (u usage) shortage() string {
