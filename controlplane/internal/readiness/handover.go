@@ -9,8 +9,10 @@ import (
 )
 
 const (
-	// handoverInterval is how long a starting leader has to become ready, and the time between its attempts to find a
-	// successor. It spares a cluster whose peers all start at once from a transfer.
+	// firstHandoverDelay gives a peer that has handed over the leadership because it stops the time to become unready.
+	firstHandoverDelay = time.Second
+	// handoverInterval is the time between a starting leader's attempts to find a successor. It spares a cluster whose
+	// peers all start at once from a transfer.
 	handoverInterval = 5 * time.Second
 	// handoverRetryInterval spaces failed transfers further, because the leader accepts no writes during an attempt.
 	handoverRetryInterval = 15 * time.Second
@@ -32,7 +34,7 @@ type Handover struct {
 
 // Run returns nil when ctx ends, which must be when this peer stops leading.
 func (h Handover) Run(ctx context.Context) error {
-	for pause := handoverInterval; !h.HasBeenReady(); {
+	for pause := firstHandoverDelay; !h.HasBeenReady(); {
 		select {
 		case <-ctx.Done():
 			return nil

@@ -22,13 +22,14 @@ func TestHandover_TransfersOnlyFromAStartingLeaderToAReadyPeer(t *testing.T) {
 		want                     []string
 	}{
 		{"the leader is ready", 0, 0, 0, nil},
-		{"the leader becomes ready soon", 4 * time.Second, 0, 0, nil},
+		{"the leader becomes ready soon", time.Second / 2, 0, 0, nil},
+		{"all peers start together", 4 * time.Second, 2 * time.Second, 0, nil},
 		{"no peer is ready", never, never, 0, nil},
 		{"the leader becomes ready first", 21 * time.Second, 22 * time.Second, 0, nil},
-		{"only the others are ready", never, 0, 0, []string{"2 at 5s"}},
-		{"the others become ready first", never, 22 * time.Second, 0, []string{"2 at 25s"}},
-		{"one transfer fails", never, 0, 1, []string{"2 at 5s", "3 at 5s"}},
-		{"all transfers fail at first", never, 0, 2, []string{"2 at 5s", "3 at 5s", "2 at 20s"}},
+		{"only the others are ready", never, 0, 0, []string{"2 at 1s"}},
+		{"the others become ready first", never, 22 * time.Second, 0, []string{"2 at 26s"}},
+		{"one transfer fails", never, 0, 1, []string{"2 at 1s", "3 at 1s"}},
+		{"all transfers fail at first", never, 0, 2, []string{"2 at 1s", "3 at 1s", "2 at 16s"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
