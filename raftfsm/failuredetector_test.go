@@ -248,6 +248,33 @@ func TestCampaign_RecoversFromFailedElections(t *testing.T) {
 	c.until("the peer with the longest log leads", followers[1].IsLeader)
 }
 
+// The library keeps the loser of an election in the state Candidate until its own timeout, which must have no effect.
+func TestCampaign_LoserServesAndTakesOver(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, withoutFallback)
+	old, followers := c.leader(), c.followers()
+	loser, winner := followers[0], followers[1]
+	old.put(t, "before", "value")
+	c.sameState()
+	c.net.isolate(loser.id, true, c.peers)
+	loser.peers.trans.startElection(func() bool { return true })
+	winner.peers.trans.startElection(func() bool { return true })
+	c.until("the other candidate leads", winner.IsLeader)
+	c.net.isolate(loser.id, false, c.peers)
+	c.until("the loser knows the leader", func() bool {
+		_, leader := loser.raft.LeaderWithID()
+		return string(leader) == winner.id.String()
+	})
+	t.Logf("the loser is a %v", loser.raft.State())
+
+	// Every write now needs the loser, and only the loser can win the next election.
+	c.net.isolate(old.id, true, c.peers)
+	loser.put(t, "through the loser", "value")
+	c.net.isolate(winner.id, true, c.peers)
+	c.net.set(loser.id, old.id, false)
+	c.until("the loser leads", loser.IsLeader)
+}
+
 func TestLocalRPC_Transitions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, withoutFallback)
