@@ -86,7 +86,7 @@ func (d *requestDetacher) beforeChain(chain http.Handler) http.Handler {
 			result.stream.ServeHTTP(w, r.WithContext(request.WithUser(r.Context(), result.user)))
 		}
 		if w.Header().Get("Connection") == "close" { // In HTTP/2, net/http has sent a GOAWAY frame for it.
-			d.sessions.recordGoAway(result.origin)
+			d.sessions.endAfterGoAway(result.origin)
 		}
 	})
 }

@@ -43,7 +43,6 @@ type watchSession struct {
 	end      context.CancelFunc
 	mux      *watchmux.Mux
 	shutdown <-chan struct{} // closed when watches must end; nil until a watch has moved; guarded by watchSessions.mu
-	goneAway bool            // its connection takes no new requests; guarded by watchSessions.mu
 }
 
 // serve wraps the handler of a session that was authorized, and ends the session when the server stops.
@@ -75,11 +74,13 @@ func (s *watchSessions) remove(session *watchSession) {
 	}
 }
 
-func (s *watchSessions) recordGoAway(origin requestOrigin) {
+// endAfterGoAway ends the session of a connection that takes no new requests. The node reopens it on the connection that
+// its other requests use, which may lead to another peer. Otherwise the session could stay with a peer that has no quorum.
+func (s *watchSessions) endAfterGoAway(origin requestOrigin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if session := s.byUser[origin.user]; session != nil && session.origin == origin {
-		session.goneAway = true
+		session.end()
 	}
 }
 
@@ -115,15 +116,7 @@ func (s *watchSessions) move(watch *movableWatch, response http.Header, shutdown
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	session := s.byUser[watch.origin.user]
-	if session == nil {
-		return false
-	}
-	if session.origin != watch.origin {
-		// After a GOAWAY frame, a node sends new requests on a new connection. Its session must follow them, or the node
-		// would keep both connections, and ordinary watches, until the session reaches its maximum age.
-		if session.goneAway {
-			session.end()
-		}
+	if session == nil || session.origin != watch.origin {
 		return false
 	}
 	id, moved := session.mux.Add(watch.id, watch)

@@ -35,18 +35,17 @@ func TestSessionWatch_EndsWhenNoLongerAuthorized(t *testing.T) {
 	})
 }
 
-func TestWatchSessions_ASessionFollowsWatchesOnlyAfterGoAway(t *testing.T) {
+func TestWatchSessions_OnlyGoAwayOnItsConnectionEndsASession(t *testing.T) {
 	first, second := requestOrigin{"node", "a:1"}, requestOrigin{"node", "a:2"}
 	for name, c := range map[string]struct {
 		goAway, watch requestOrigin
 		moved, ended  bool
 	}{
 		"same connection":                   {requestOrigin{}, first, true, false},
-		"same connection after GOAWAY":      {first, first, true, false},
 		"second connection of a busy node":  {requestOrigin{}, second, false, false},
 		"second connection after GOAWAY":    {first, second, false, true},
 		"late watch on a closed connection": {second, second, false, false},
-		"another user":                      {first, requestOrigin{"other", "a:1"}, false, false},
+		"another user":                      {requestOrigin{"other", "a:1"}, requestOrigin{"other", "a:1"}, false, false},
 	} {
 		ended := false
 		_, mux := watchmux.WithMux(t.Context())
@@ -54,7 +53,7 @@ func TestWatchSessions_ASessionFollowsWatchesOnlyAfterGoAway(t *testing.T) {
 		sessions := &watchSessions{byUser: map[string]*watchSession{
 			"node": {origin: first, end: func() { ended = true }, mux: mux},
 		}}
-		sessions.recordGoAway(c.goAway)
+		sessions.endAfterGoAway(c.goAway)
 		watch := &movableWatch{Source: make(recordingSource, 1), origin: c.watch, info: &request.RequestInfo{}, forget: func() {}}
 		if moved := sessions.move(watch, http.Header{}, nil); moved != c.moved || ended != c.ended {
 			t.Errorf("%s: got moved %t and ended %t, want %t and %t", name, moved, ended, c.moved, c.ended)

@@ -204,7 +204,7 @@ func TestSessionWatch_CountsAsLongRunningUntilItEnds(t *testing.T) {
 	awaitSeries(t, nodeWatchesSeries, 0)
 }
 
-func TestSession_FollowsWatchesToTheConnectionAfterGoAway(t *testing.T) {
+func TestSession_EndsAtGoAwayAndReopensOnTheNextConnection(t *testing.T) {
 	node := newWatchingNode(t, "redialing")
 	body, err := node.RESTClient().Get().AbsPath(apiserver.PathPolicies).Param("goaway", "true").Stream(testContext(t))
 	if err != nil {
@@ -213,8 +213,8 @@ func TestSession_FollowsWatchesToTheConnectionAfterGoAway(t *testing.T) {
 	if err := body.Close(); err != nil {
 		t.Fatal(err)
 	}
-	node.watchOwnNode(t, "redialing", true)
 	poll.Until(t, within, "the session on the old connection has ended", func() bool { return !node.feed.PeerReadyWithin(0) })
+	node.watchOwnNode(t, "redialing", true)
 	node.openSession(t)
 	awaitSeries(t, movedNodeWatchesSeries, 1)
 	node.endSession()
