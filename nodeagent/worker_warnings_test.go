@@ -137,3 +137,15 @@ func TestWorker_PreparesAgainAfterSandboxFailure(t *testing.T) {
 	defer func() { cancel(); <-done }()
 	poll.Until(t, time.Minute, "the pod's cgroup is reconciled again", func() bool { return h.calls("pod p") >= 2 })
 }
+
+func TestReportSyncError_StartingRuntimeIsNoFaultOfThePod(t *testing.T) {
+	p := podOf("p", "-/-/-/-")
+	n := agentOn(t, newHost(t), t.TempDir())
+	n.watch.onPodAddedOrChanged(p)
+	n.workers.get(p.UID).reportSyncError(killError{errors.New("rpc error: code = Unknown desc = server is not initialized yet")})
+	for len(n.events.Events) > 0 {
+		if event := <-n.events.Events; strings.HasPrefix(event, "Warning") {
+			t.Errorf("got the event %q, want no warning", event)
+		}
+	}
+}

@@ -83,9 +83,10 @@ func Dial(endpoint string, more ...grpc.DialOption) (*Client, error) {
 // IsNotFound says whether err is the runtime's answer for an ID it does not know.
 func IsNotFound(err error) bool { return status.Code(err) == codes.NotFound }
 
-// IsUnavailable says whether err means that the runtime could not be reached.
+// IsUnavailable says whether err means that the runtime could not be reached, or is still starting. containerd reports
+// the latter without a code.
 func IsUnavailable(err error) bool {
-	return status.Code(err) == codes.Unavailable
+	return status.Code(err) == codes.Unavailable || err != nil && strings.Contains(err.Error(), "server is not initialized yet")
 }
 
 func bound(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
