@@ -104,7 +104,8 @@ type Manager struct {
 
 	heartbeat heartbeat
 
-	rebootEvent sync.Once
+	rebootEvent     sync.Once
+	conditionEvents conditionEvents
 
 	volumes sync.Mutex // held while the API is told which are in use
 
@@ -189,6 +190,7 @@ func (m *Manager) Node() *v1.Node {
 
 // Told takes the Node as a watch tells it.
 func (m *Manager) Told(n *v1.Node) {
+	m.recordChanges(n)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if markedLost(n) && !markedLost(m.node) {
@@ -293,6 +295,7 @@ func (m *Manager) enter(ctx context.Context) error {
 	m.status(ctx, want)
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	m.conditionEvents.sending(want)
 	got, err := m.recreateDeletedNode(ctx, want)
 	if got == nil && err == nil {
 		got, err = nodes.Create(ctx, want, metav1.CreateOptions{})
@@ -310,6 +313,7 @@ func (m *Manager) enter(ctx context.Context) error {
 			}
 		}
 		got = cur
+		m.conditionEvents.start(cur)
 		m.restoreDeviceResources(cur)
 		m.recordReboot(cur.Status.NodeInfo.BootID, want.Status.NodeInfo.BootID)
 		if grace, asks := cur.Annotations[lostAfterAnnotation]; !asks || len(missing) > 0 || cur.Annotations[controllerManagedAttachAnnotation] != "true" {
@@ -325,6 +329,8 @@ func (m *Manager) enter(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("register node %s: %w", m.cfg.Name, err)
 	}
+	m.conditionEvents.start(&v1.Node{})
+	m.recordChanges(got)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.node = got
@@ -385,6 +391,7 @@ func (m *Manager) tell(ctx context.Context, base, want *v1.Node) error {
 	if patch, err = replaceAddresses(patch, want.Status.Addresses); err != nil {
 		return err
 	}
+	m.conditionEvents.sending(want)
 	got, err := m.cfg.Client.CoreV1().Nodes().Patch(ctx, m.cfg.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
 	if apierrors.IsNotFound(err) {
 		return m.register(ctx) // deleted while we run: see again.go
@@ -395,7 +402,7 @@ func (m *Manager) tell(ctx context.Context, base, want *v1.Node) error {
 	m.mu.Lock()
 	m.node, m.told = got, time.Now()
 	m.mu.Unlock()
-	m.recordChanges(&base.Status, &got.Status)
+	m.recordChanges(got)
 	return nil
 }
 
