@@ -25,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/nodeagent/network"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
@@ -90,6 +91,7 @@ type loadBalancers struct {
 	node        *feature.Node
 	cidrs       networks.Networks
 	dataplane   *dataplane.Dataplane
+	podNetwork  *network.Network
 	events      record.EventBroadcaster
 	l2Announcer *services.L2Announcer
 	bgp         *services.Speaker
@@ -101,7 +103,7 @@ func (b *loadBalancers) feature() feature.Feature {
 
 // initLoadBalancers creates the L2 announcer and the BGP speaker for Services of type LoadBalancer.
 func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
-	b := &loadBalancers{node: d.node, cidrs: d.networks.Active, dataplane: d.dataplane, events: record.NewBroadcaster()}
+	b := &loadBalancers{node: d.node, cidrs: d.networks.Active, dataplane: d.dataplane, podNetwork: d.podNetwork, events: record.NewBroadcaster()}
 	d.loadBalancers = b
 	changed := make(chan struct{}, 1)
 	d.failureDetector.Notify(func() {
@@ -115,7 +117,7 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 		NodeName: d.node.Name, Logger: d.node.Log, Events: b.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.node.Name}),
 	}
 	b.l2Announcer = services.New(services.Config{Cluster: cluster, Alive: d.failureDetector.Alive, Changed: changed, StateFile: announcerStateFile(d.node.Config()),
-		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(b.serviceRulesReady, podStatusDelay),
+		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(b.canForward, podStatusDelay),
 		Heard: func() bool { return d.api.writes.viewIsCurrent(d.node.Feed.Outage(), d.agent.Patient()) }})
 	conf := d.api.client.Config("noded/" + version.Get().GitVersion)
 	conf.Wrap(d.api.watches.Wrap)
@@ -123,7 +125,7 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 	if err != nil {
 		return fmt.Errorf("make the API client for BGPPeers: %w", err)
 	}
-	b.bgp = services.NewSpeaker(services.SpeakerConfig{Cluster: cluster, Client: custom, Serves: b.serviceRulesReady, HostStops: hostShuttingDown,
+	b.bgp = services.NewSpeaker(services.SpeakerConfig{Cluster: cluster, Client: custom, Serves: b.canForward, HostStops: hostShuttingDown,
 		StateFile: filepath.Join(d.node.Config().StateDir, "bgp.json")})
 	return reg.Register(b.bgp)
 }
@@ -151,6 +153,10 @@ func hostShuttingDown() bool {
 	out, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // exits with an error in every state except "running"
 	return strings.TrimSpace(string(out)) == "stopping"
 }
+
+// canForward reports whether a connection to a Service can reach its pod. Without the routes to the pods, the node would
+// answer it with "network unreachable".
+func (b *loadBalancers) canForward() bool { return b.podNetwork.Routed() && b.serviceRulesReady() }
 
 // serviceRulesReady reports whether the Service rules have been programmed. One programmed Service is enough, because
 // the first sync writes all of them.

@@ -167,6 +167,9 @@ func firewallHints(c *nftables.Conn, pods netip.Prefix) ([]string, error) {
 			if ch.Hooknum == nil || *ch.Hooknum != *nftables.ChainHookForward && *ch.Hooknum != *nftables.ChainHookInput {
 				continue
 			}
+			if handle, found := findPodDropRule(rules, pods); found && *ch.Hooknum == *nftables.ChainHookForward {
+				out = append(out, podDropRuleAdvice(ch, handle, pods))
+			}
 			if ch.Policy != nil && *ch.Policy == nftables.ChainPolicyDrop || slices.ContainsFunc(rules, dropsEverything) {
 				blockingChains[*ch.Hooknum] = ch.Name
 			}

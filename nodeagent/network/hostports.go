@@ -58,6 +58,21 @@ func (n *Network) syncHostPorts(ctx context.Context) (hints []string) {
 	return append(hints, n.restoreHostPorts(ctx, rules, sandboxes)...)
 }
 
+// hostPortRulesShrank reports whether the chain has fewer rules than at the last call, as it has after a flush of the nat
+// table alone. It runs no program, and so does not see iptables-legacy.
+func (n *Network) hostPortRulesShrank() (shrank bool) {
+	for _, cidr := range n.cfg.ClusterCIDRs {
+		f := familyOf(cidr.Addr())
+		count, err := netrules.CountRules(f, "nat", hostPortChain)
+		if err != nil {
+			continue // The periodic sync reports a lasting error.
+		}
+		shrank = shrank || count < n.hostPortRuleCounts[f]
+		n.hostPortRuleCounts[f] = count
+	}
+	return shrank
+}
+
 // removeOrphanedHostPorts removes the rules of sandboxes that do not exist, which would take precedence over those of
 // newer pods. A sandbox that the runtime is still setting up has no cache entry yet, but already has an address lease.
 func (n *Network) removeOrphanedHostPorts(ctx context.Context, rules string, sandboxes []sandbox) error {

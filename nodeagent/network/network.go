@@ -41,13 +41,15 @@ type Network struct {
 	kick   chan struct{}
 	lacks  []string                       // hints that hold as long as the process
 	ranges atomic.Pointer[[]netip.Prefix] // of SetServiceRanges
+	routed atomic.Bool                    // see Routed
 
 	// Of the goroutine that makes the turns.
-	firewalls  []*firewall
-	advertised []string // links that hear routers
-	modprobed  bool     // br_netfilter was asked for
-	kernel     sysctl.Enforcer
-	mended     map[string]sandbox // those whose host ports were written again, by ID
+	firewalls          []*firewall
+	advertised         []string // links that hear routers
+	modprobed          bool     // br_netfilter was asked for
+	kernel             sysctl.Enforcer
+	mended             map[string]sandbox // those whose host ports were written again, by ID
+	hostPortRuleCounts map[family]int     // at the last check
 	// badResults are CNI results that said nothing at the last look.
 	badResults map[string]bool
 	plugins    pluginDirs
@@ -78,7 +80,8 @@ func New(cfg Config) (*Network, error) {
 		return nil, fmt.Errorf("pod network: %w", err)
 	}
 	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{}, mended: map[string]sandbox{},
-		ready: errors.New("pod network: not set up yet")}
+		hostPortRuleCounts: map[family]int{},
+		ready:              errors.New("pod network: not set up yet")}
 	if why := cfg.ipv6UnavailableReason(); why != "" && n.has(ipv6) {
 		if n.primary() == ipv6 {
 			return nil, fmt.Errorf("pod network: the cluster's pods have IPv6, and %s", why)
@@ -116,6 +119,10 @@ func (n *Network) Ready() error {
 	defer n.mu.Unlock()
 	return n.ready
 }
+
+// Routed reports whether this process has written the routes to the pods, or has found that another CNI does. Unlike
+// Ready, it is false at first after a boot, which keeps the CNI configuration but not the routes.
+func (n *Network) Routed() bool { return n.routed.Load() }
 
 // Other is the CNI configuration by which somebody else makes the pods' network, as of the last turn; "" where noded does.
 func (n *Network) Other() string {
@@ -178,8 +185,9 @@ func (n *Network) Run(ctx context.Context) error {
 			}
 			was := cni
 			cni = n.cniFingerprint(ctx)
-			if n.bridge.settled(time.Now()) || cni != was || time.Since(n.configuredAt) < sandboxSetup || slices.ContainsFunc(n.firewalls, (*firewall).lost) ||
-				n.podFilter.lost() || slices.ContainsFunc(n.vxlanFilter, (*filterTable).lost) || n.encryption.publishFailed {
+			if n.hostPortRulesShrank() || n.bridge.settled(time.Now()) || cni != was || time.Since(n.configuredAt) < sandboxSetup ||
+				slices.ContainsFunc(n.firewalls, (*firewall).lost) || n.podFilter.lost() ||
+				slices.ContainsFunc(n.vxlanFilter, (*filterTable).lost) || n.encryption.publishFailed {
 				n.Kick()
 			}
 			continue

@@ -51,7 +51,10 @@ func (n *Network) Sync(ctx context.Context) error {
 		errs = append(errs, n.syncPodFilter(ctx))
 	}
 	errs = append(errs, err, n.routeServices(ups)) // The bridge's address may be the routes' source, so it must exist first.
-	var outdated []sandbox                         // A sandbox is recreated only once its replacement would get a correct address.
+	if len(p.blocks) > 0 || n.cfg.Mode == ModeNone || foreign != "" {
+		n.routed.Store(true)
+	}
+	var outdated []sandbox // A sandbox is recreated only once its replacement would get a correct address.
 	if err = errors.Join(errs...); err == nil && len(p.blocks) > 0 {
 		if err = n.writePodCNIConfig(p); err == nil {
 			more = append(more, n.updateRunningPodMTU(p.podMTU)...)
