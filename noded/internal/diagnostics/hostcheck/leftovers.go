@@ -26,7 +26,8 @@ type networkProgram struct {
 	chains []string // some of its chains in the iptables tables nat and filter
 	// chainPrefix is an extended regular expression for the start of the names of its iptables chains.
 	chainPrefix   string
-	commentPrefix string // marks its rules in the built-in chains
+	commentPrefix string   // marks its rules in the built-in chains
+	pins          []string // glob patterns of the files that keep its eBPF programs and maps loaded
 }
 
 var (
@@ -36,7 +37,8 @@ var (
 		{name: "calico", daemon: "calico-node", links: []string{"vxlan.calico", "vxlan-v6.calico", "wireguard.cali"},
 			tables: []string{"calico"}, chains: []string{"cali-POSTROUTING", "cali-FORWARD"}, chainPrefix: "cali-", commentPrefix: "cali:"},
 		{name: "cilium", daemon: "cilium-agent", links: []string{"cilium_host", "cilium_vxlan", "cilium_geneve", "cilium_wg0"},
-			chains: []string{"CILIUM_POST_nat", "CILIUM_FORWARD"}, chainPrefix: "(OLD_)?CILIUM_"},
+			chains: []string{"CILIUM_POST_nat", "CILIUM_FORWARD"}, chainPrefix: "(OLD_)?CILIUM_",
+			pins: []string{"/sys/fs/bpf/cilium/*", "/sys/fs/bpf/tc/globals/cilium_*"}},
 		{name: "kube-router", daemon: "kube-router", links: []string{"kube-bridge", "kube-dummy-if"},
 			chains: []string{"KUBE-ROUTER-FORWARD"}, chainPrefix: "KUBE-(ROUTER|POD-FW|NWPLCY)"},
 	}
@@ -82,7 +84,13 @@ func (l NetworkLeftovers) Check(ctx context.Context) (report health.Report) {
 	}
 	for _, cni := range knownCNIs {
 		commands := slices.Concat(rules.tableRemoval(cni), rules.chainRemoval(cni), rules.legacyChainRemoval(cni), linkRemoval(cni.links...))
-		if len(commands) > 0 && (!l.Joined || !l.inUse(cni)) {
+		hasPins := slices.ContainsFunc(cni.pins, func(pattern string) bool { return len(l.Host.glob(pattern)) > 0 })
+		switch {
+		case len(commands) == 0 && !hasPins, l.Joined && l.inUse(cni):
+		case hasPins: // No command detaches all programs.
+			report = append(report, health.CheckLeftovers.Warn(cni.name+" has left eBPF programs in the kernel, which can misdirect pod, Service and DNS traffic",
+				"remove it, also from any saved firewall rules; then drain the node and reboot"))
+		default:
 			add(cni.name, commands)
 		}
 	}

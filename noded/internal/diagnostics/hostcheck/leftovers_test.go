@@ -118,3 +118,12 @@ func TestFilterCommand_KubeProxyKeepsKubeRouterRules(t *testing.T) {
 		}
 	}
 }
+
+func TestNetworkLeftovers_CiliumsProgramsWithoutItsInterfaces(t *testing.T) {
+	l, sh := newLeftovers(t)
+	l.Joined = true
+	sh("mkdir -p sys/fs/bpf/cilium/socketlb")
+	expectLeftover(t, l, "cilium has left eBPF programs")
+	sh("echo cilium-cni >05-cilium.conflist")
+	expectLeftover(t, l, "")
+}
