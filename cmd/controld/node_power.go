@@ -161,6 +161,10 @@ and show the latest power request. The exit code is 2 if a check fails.`,
 			}
 			err = cli.Print(c, status, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "power:        %s\nmethod:       %s\nlast change:  %s\n", status.Power, cmp.Or(status.Method, "none"), cmp.Or(status.Reason, "none recorded"))
+				if err != nil || status.NoProofOfOff == "" {
+					return err
+				}
+				_, err = fmt.Fprintf(w, "fencing:      cannot rely on this BMC: %s\n", status.NoProofOfOff)
 				return err
 			})
 			if err == nil && status.Problem != "" {

@@ -30,6 +30,8 @@ type PowerStatus struct {
 	Reason  string         `json:"reason,omitempty"`
 	Problem string         `json:"problem,omitempty"`
 	Request *PowerProgress `json:"request,omitempty"`
+	// NoProofOfOff says why fencing and Node removal cannot rely on a Redfish BMC that otherwise works. Only a probe sets it.
+	NoProofOfOff string `json:"noProofOfOff,omitempty"`
 }
 
 // PowerProgress is the state of a host's latest power request.

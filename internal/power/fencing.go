@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -37,4 +38,18 @@ func (h *Hosts) ConfirmOff(ctx context.Context, name string) (bool, error) {
 	}
 	state, err := h.Probe(ctx, m, node)
 	return err == nil && state == machine.PowerOff, err
+}
+
+// CanConfirmOff returns nil if ConfirmOff can succeed once the host is off, and otherwise the reason. It works while the
+// host is on. node is nil if the host has not joined.
+func (h *Hosts) CanConfirmOff(ctx context.Context, m *machine.Machine, node *corev1.Node) error {
+	if !m.Spec.HasBMC() {
+		return ErrNoBMC
+	}
+	c := h.connect(ctx, m, node)
+	defer c.close()
+	if err := c.problem(); err != nil {
+		return err
+	}
+	return bmc.CanVerifyOff(ctx, c.session)
 }

@@ -57,6 +57,7 @@ func (m *Manager) status(ctx context.Context, name string, probe bool) (*peer.Po
 		return nil, err
 	}
 	s := found.Status
+	var noProof string
 	if probe {
 		node, err := hosts.Node(ctx, name)
 		if err != nil {
@@ -66,9 +67,16 @@ func (m *Manager) status(ctx context.Context, name string, probe bool) (*peer.Po
 		// A BMC without a chassis cannot prove that the host is off, but it can switch the host.
 		if s.Power, err = hosts.Probe(ctx, found, node); err != nil && !errors.Is(err, power.ErrNoChassis) {
 			s.Problem = err.Error()
+		} else if found.Spec.Redfish != nil {
+			if err := hosts.CanConfirmOff(ctx, found, node); err != nil {
+				noProof = err.Error()
+			}
 		}
 	}
-	return &peer.PowerStatus{Node: name, Method: found.Spec.Method(), Power: string(s.Power), Reason: s.Reason, Problem: s.Problem, Request: progress(s.Request)}, nil
+	return &peer.PowerStatus{
+		Node: name, Method: found.Spec.Method(), Power: string(s.Power), Reason: s.Reason, Problem: s.Problem, NoProofOfOff: noProof,
+		Request: progress(s.Request),
+	}, nil
 }
 
 // submit refuses early what the leader would refuse, so that such a request does not replace the previous one.

@@ -160,6 +160,34 @@ func TestConfirmOff_NeedsTheChassisToAgree(t *testing.T) {
 	}
 }
 
+func TestCanConfirmOff_WhileTheHostIsOn(t *testing.T) {
+	for _, c := range []struct {
+		name, links, chassis string
+		want                 bool
+	}{
+		{name: "own chassis", links: `{"Chassis":[{"@odata.id":"/chassis"}]}`, chassis: `{"PowerState":"On"}`, want: true},
+		{name: "no chassis", links: `{}`},
+		{name: "no power state", links: `{"Chassis":[{"@odata.id":"/chassis"}]}`, chassis: `{"PowerState":null}`},
+		{name: "enclosure", links: `{"Chassis":[{"@odata.id":"/chassis"}]}`, chassis: `{"PowerState":"On","Links":{"ComputerSystems":[{},{}]}}`},
+	} {
+		resources := map[string]string{
+			"/redfish/v1/Systems": `{"Members":[{"@odata.id":"/system"}]}`,
+			"/system":             `{"UUID":"` + hostUUID + `","PowerState":"On","Links":` + c.links + `}`,
+			"/chassis":            c.chassis,
+		}
+		spec := serveRedfish(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, resources[r.URL.Path]) })
+		for key := range bmcsim.Secret().Data {
+			spec.PasswordKey = key
+		}
+		m := &machine.Machine{Spec: machine.Spec{Redfish: &spec}}
+		m.Name = nodeName
+		err := newCluster(t, m.Spec).CanConfirmOff(t.Context(), m, nil)
+		if (err == nil) != c.want || err != nil && !strings.Contains(err.Error(), "no chassis") {
+			t.Errorf("%s: got %v, want a proof: %t", c.name, err, c.want)
+		}
+	}
+}
+
 func TestRedfish_BMCThatIsNotReadyLeavesNoHostOff(t *testing.T) {
 	for _, fault := range []struct {
 		method string
