@@ -47,7 +47,8 @@ func (SystemdHost) Flush(ctx context.Context) error { return discard.FlushUnmoun
 func (SystemdHost) Reset(ctx context.Context, powerOff bool) error {
 	syncErr := discard.SyncReachable(ctx) // It fails for the blocked volumes.
 	if powerOff {
-		return errors.Join(discard.PowerOff(), syncErr)
+		upsErr := cutUPSOutlets(ctx) // The host must power off even if this fails.
+		return errors.Join(discard.PowerOff(), syncErr, upsErr)
 	}
 	return errors.Join(discard.Reboot(), syncErr)
 }
