@@ -200,6 +200,7 @@ func testNodeRights(t *testing.T, c *cephtest.Cluster) {
 	records := "tripod/clients/" + own.String()
 	for _, command := range []string{
 		"rbd info " + c.BlockPool.Name + "/own-2/data", "ceph auth ls", "ceph config-key dump", "ceph osd blocklist rm 127.0.0.1:0/1",
+		"ceph osd blocklist add 192.0.2.1:0/0", "ceph osd blocklist add 192.0.2.1:6800/1", "ceph osd blocklist range add 192.0.2.0/24",
 		"ceph config-key rm " + records + "/x", "ceph config-key set " + records + "b/127.0.0.1:0/1",
 	} {
 		words := strings.Fields(command)
@@ -302,4 +303,14 @@ func testShortEntry(t *testing.T, c *cephtest.Cluster) {
 	must(t, c.BlockPool.Revoke(ctx, a.Volume, a.Is))
 	wantLastingBlocks(t, c, blocks+1)
 	wantEvicted(false)
+}
+
+func testStaleLock(t *testing.T, c *cephtest.Cluster) {
+	before := attachment("rebooted", "a")
+	must(t, c.BlockPool.Create(t.Context(), before.Volume, mib, nil))
+	client := attach(t, c.BlockPool, before)
+	must(t, client.write("before"))
+	must(t, client.signal(syscall.SIGKILL))
+	must(t, c.Admin.Release(t.Context(), before, true))
+	must(t, attach(t, c.BlockPool, attachment(before.Volume, before.Node)).write("after"))
 }

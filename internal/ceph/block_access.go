@@ -7,6 +7,10 @@ import (
 	"syscall"
 )
 
+// blockMonitorCaps are those of Ceph's profile rbd, except that the user can block neither a daemon nor a whole host. A
+// client must block the holder of its image's lock before it can break that lock.
+const blockMonitorCaps = `profile simple-rados-client, allow command "osd blocklist" with blocklistop=add addr regex "^[^/]+:0/[1-9][0-9]*$"`
+
 // Grant implements Volumes.
 func (p BlockPool) Grant(ctx context.Context, a Attachment) (Access, error) {
 	if err := a.check(); err != nil {
@@ -15,7 +19,7 @@ func (p BlockPool) Grant(ctx context.Context, a Attachment) (Access, error) {
 	if _, err := p.Size(ctx, a.Volume); err != nil {
 		return Access{}, err
 	}
-	user, err := p.Client.createUser(ctx, a, "profile rbd", "osd", fmt.Sprintf("profile rbd pool=%q namespace=%q", p.Name, a.Volume))
+	user, err := p.Client.createUser(ctx, a, blockMonitorCaps, "osd", fmt.Sprintf("profile rbd pool=%q namespace=%q", p.Name, a.Volume))
 	return Access{Client: user, Path: p.path(a.Volume, dataImage)}, err
 }
 

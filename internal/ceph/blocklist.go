@@ -32,19 +32,20 @@ type clientRecord struct {
 
 func (a Attachment) recordPrefix() string { return recordPrefix + a.String() + "/" }
 
-// isClientAddress reports whether s has the form IP:PORT/NONCE. On the blocklist, the nonce 0 would stand for a whole host.
+// isClientAddress reports whether s has the form IP:0/NONCE. Only daemons have a port, and on the blocklist, the nonce 0 would
+// stand for a whole host.
 func isClientAddress(s string) bool {
 	address, nonce, _ := strings.Cut(s, "/")
-	_, addressErr := netip.ParseAddrPort(address)
+	parsed, addressErr := netip.ParseAddrPort(address)
 	n, nonceErr := strconv.ParseUint(nonce, 10, 32)
-	return addressErr == nil && nonceErr == nil && n != 0
+	return addressErr == nil && parsed.Port() == 0 && nonceErr == nil && n != 0
 }
 
-// Register records the address of a node's client, in the form IP:PORT/NONCE. The node calls it as the attachment's own
+// Register records the address of a node's client, in the form IP:0/NONCE. The node calls it as the attachment's own
 // user. If it fails, the client must not write.
 func (c Client) Register(ctx context.Context, a Attachment, address string) error {
 	if !isClientAddress(address) {
-		return fmt.Errorf("invalid address %q of a Ceph client: it must have the form IP:PORT/NONCE", address)
+		return fmt.Errorf("invalid address %q of a Ceph client: it must have the form IP:0/NONCE", address)
 	}
 	if err := a.check(); err != nil {
 		return err

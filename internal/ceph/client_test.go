@@ -42,7 +42,7 @@ func TestOptions_NameEveryMonitor(t *testing.T) {
 func TestIsClientAddress_NeedsANonce(t *testing.T) {
 	for address, want := range map[string]bool{
 		"192.0.2.1:0/3710147553": true, "[2001:db8::2]:0/1": true,
-		"192.0.2.1:0/0": false, "192.0.2.1": false, "192.0.2.1:0": false, "192.0.2.0/24": false, "--help": false, "": false,
+		"192.0.2.1:0/0": false, "192.0.2.1:6800/1": false, "192.0.2.1": false, "192.0.2.1:0": false, "192.0.2.0/24": false, "--help": false, "": false,
 	} {
 		if got := isClientAddress(address); got != want {
 			t.Errorf("%q: got %v, want %v", address, got, want)

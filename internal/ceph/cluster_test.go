@@ -48,6 +48,7 @@ func TestCluster(t *testing.T) {
 	t.Run("SettingsAreAppliedOnce", func(t *testing.T) { testSettings(t, c) })
 	t.Run("InterruptedRemovalIsFinished", func(t *testing.T) { testInterruptedRemoval(t, c) })
 	t.Run("NodeHasOnlyItsOwnRights", func(t *testing.T) { testNodeRights(t, c) })
+	t.Run("RebootedNodeBreaksItsOldLock", func(t *testing.T) { testStaleLock(t, c) })
 	t.Run("ConnectionsAreEncrypted", func(t *testing.T) { testEncryption(t, c) })
 	t.Run("MarkDeadEndsTheWaitForAHost", func(t *testing.T) { testMarkDead(t, c) })
 }

@@ -14,8 +14,8 @@
 // Each Attachment has a Ceph user of its own, client.tripod.VOLUME.ID.NODE, which can use only that volume. The addresses
 // of that user's clients are recorded in the monitors, at tripod/clients/VOLUME.ID.NODE/ADDRESS in the config-key store.
 //
-// The user of a block volume has Ceph's profile rbd, so that a rebooted node can break its own old lock. That profile can
-// also add any address to the blocklist. Any node can record a foreign address, which Revoke then blocks.
+// The user of a block volume can add a single client to the blocklist, so that it can break a dead client's lock. Any node
+// can also record a foreign client, which Revoke then blocks. Both need that client's random nonce, which a node cannot list.
 //
 // # One writer
 //
