@@ -9,6 +9,10 @@ var (
 	SettingsRoute = hostapi.Define[hostapi.None, Settings](hostapi.Spec{
 		Method: "GET", Path: "/v1/dns", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
 	})
+	// ExportRoute returns them on the Kubernetes API's port, for `controld import` in another cluster.
+	ExportRoute = hostapi.Define[hostapi.None, Settings](hostapi.Spec{
+		Method: "GET", Path: "/tripod/v1/dns", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized,
+	})
 	// StatusRoute also asks every node whether it uses them.
 	StatusRoute = hostapi.Define[hostapi.None, Status](hostapi.Spec{
 		Method: "GET", Path: "/v1/dns/status", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,

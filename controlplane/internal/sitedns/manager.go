@@ -32,10 +32,8 @@ func Feature(p *feature.Peer) feature.Feature {
 	m := manager{records: p.Records, cidrs: p.Identity.Cluster.Networks, nodes: &nodeClient{list: p.SyncedNodes, target: p.NodeTarget}}
 	return feature.Feature{
 		Routes: []hostapi.Handler{
-			hostapi.Handle(sitedns.SettingsRoute, func(context.Context, hostapi.None) (sitedns.Settings, error) {
-				settings, _, err := m.read()
-				return settings, err
-			}),
+			hostapi.Handle(sitedns.SettingsRoute, hostapi.NoRequest(m.settings)),
+			hostapi.Handle(sitedns.ExportRoute, hostapi.NoRequest(m.settings)),
 			hostapi.Handle(sitedns.StatusRoute, hostapi.NoRequest(m.status)),
 			hostapi.Handle(sitedns.ChangeRoute, m.change),
 		},
@@ -54,6 +52,11 @@ func (m manager) read() (sitedns.Settings, records.Version, error) {
 	}
 	settings, err := record.Open()
 	return settings, version, err
+}
+
+func (m manager) settings(context.Context) (sitedns.Settings, error) {
+	settings, _, err := m.read()
+	return settings, err
 }
 
 func (m manager) addNodeSettings(_ context.Context, s *nodefeed.Settings) error {
