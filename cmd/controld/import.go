@@ -68,7 +68,7 @@ func runImport(c *cobra.Command, kubeconfig, contextName string, options namespa
 		return err
 	}
 	options.HasImage = images.HasImage
-	expandPatterns(old, options.Include, options.Exclude)
+	expandPatterns(old.Cluster, options.Include, options.Exclude)
 	plan, err := cluster.PlanImport(c.Context(), old, options)
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func runImport(c *cobra.Command, kubeconfig, contextName string, options namespa
 	if err := cluster.Import(c.Context(), plan, stepPrinter(c)); err != nil {
 		return err
 	}
-	return reportImport(c, plan, plan.Namespaces)
+	return reportImport(c, plan)
 }
 
 func importStartCommand() *cobra.Command {
@@ -87,9 +87,9 @@ func importStartCommand() *cobra.Command {
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "start",
 		Short: "Start the applications that an import holds",
-		Long: "Create the held objects of the imported namespaces. Stop the applications in the\n" +
-			"old cluster and copy their volume data first. The command does not need the old\n" +
-			"cluster. Repeating it completes an interrupted start.",
+		Long: "Create the held objects of the imported namespaces. First stop the applications\n" +
+			"in the old cluster, repeat the import, and copy their volume data. The command\n" +
+			"does not need the old cluster. Repeating it completes an interrupted start.",
 		Example: "  controld import start --namespace shop",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -105,18 +105,22 @@ func importStartCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := plan.Check(); err != nil && !cli.DryRun(c) {
+				return err
+			}
 			if proceed, err := confirmImport(c, plan, "Pods and CronJobs start, and Services claim their load balancer addresses."); !proceed {
 				return err
 			}
 			if err := cluster.Start(c.Context(), plan, stepPrinter(c)); err != nil {
 				return fmt.Errorf("%w; run the command again to complete the start", err)
 			}
-			return reportImport(c, plan, plan.Namespaces)
+			return reportImport(c, plan)
 		},
 	})
 	c.Flags().StringSliceVarP(&options.Namespaces, "namespace", "n", nil, "start only this namespace; may be repeated")
 	c.Flags().StringSliceVar(&options.Exclude, "exclude", nil, "discard the held KIND or KIND/NAME; may be repeated")
 	c.Flags().BoolVar(&options.EmptyVolumes, "empty-volumes", false, "start although some volumes were never mounted to copy their data")
+	c.Flags().BoolVar(&options.SkipFinalImport, "skip-final-import", false, "start although the old application was running during the last import")
 	c.Flags().BoolVar(&options.NoWait, "no-wait", false, "register webhooks and APIServices before their pods are ready")
 	cli.AddOutputFlag(c)
 	return c
@@ -152,7 +156,10 @@ func importMountCommand() *cobra.Command {
 	return c
 }
 
-type printablePlan interface{ Print(io.Writer) error }
+type printablePlan interface {
+	Print(io.Writer) error
+	Warnings() int
+}
 
 func confirmImport(c *cobra.Command, plan printablePlan, effects string) (bool, error) {
 	return cli.Confirm(c, cli.Plan{
@@ -164,11 +171,8 @@ func confirmImport(c *cobra.Command, plan printablePlan, effects string) (bool, 
 	})
 }
 
-func reportImport(c *cobra.Command, plan printablePlan, namespaces []*namespacerestore.Plan) error {
-	warnings := 0
-	for _, namespace := range namespaces {
-		warnings += namespace.Warnings()
-	}
+func reportImport(c *cobra.Command, plan printablePlan) error {
+	warnings := plan.Warnings()
 	if err := cli.Print(c, plan, plan.Print); err != nil || warnings == 0 {
 		return err
 	}

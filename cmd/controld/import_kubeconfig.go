@@ -19,7 +19,7 @@ import (
 )
 
 // connectToOldCluster connects with a context of a kubeconfig file. An empty name stands for the current context.
-func connectToOldCluster(path, contextName string) (*namespacerestore.Cluster, error) {
+func connectToOldCluster(path, contextName string) (*namespacerestore.ImportSource, error) {
 	config, err := oldClusterConfig(path, contextName)
 	if err != nil {
 		return nil, fmt.Errorf("read the old cluster's kubeconfig %s: %w", path, err)

@@ -7,12 +7,23 @@ import (
 	"slices"
 	"strconv"
 
+	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // Progress is called when a step has ended, or begins to wait.
 type Progress = func(step *Step, retrying bool)
+
+// concurrently calls do for each item, and stops at the first error.
+func concurrently[T any](ctx context.Context, _ string, all []T, do func(context.Context, T) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(16)
+	for _, item := range all {
+		group.Go(func() error { return do(ctx, item) })
+	}
+	return group.Wait()
+}
 
 // Import creates the passive objects of a plan, and stores the held ones for Start.
 func (c *Cluster) Import(ctx context.Context, plan *ImportPlan, progress Progress) error {
@@ -28,7 +39,7 @@ func (c *Cluster) Import(ctx context.Context, plan *ImportPlan, progress Progres
 		if !needsImport(namespace) {
 			continue
 		}
-		if err := c.importNamespace(ctx, namespace, progress); err != nil {
+		if err := c.importNamespace(ctx, namespace, plan.annotations[namespace.Namespace], progress); err != nil {
 			return fmt.Errorf("import namespace %s: %w; run the command again to complete the import", namespace.Namespace, err)
 		}
 	}
@@ -43,8 +54,8 @@ func needsImport(plan *Plan) bool {
 	})
 }
 
-// importNamespace applies a plan whose first step is the Namespace.
-func (c *Cluster) importNamespace(ctx context.Context, plan *Plan, progress Progress) error {
+// importNamespace applies a plan whose first step is the Namespace. It sets the annotations when it has succeeded.
+func (c *Cluster) importNamespace(ctx context.Context, plan *Plan, annotations map[string]string, progress Progress) error {
 	state := importState(plan.Steps[0].live)
 	if err := c.createMissing(ctx, plan.Steps[:1], progress); err != nil {
 		return err
@@ -68,58 +79,62 @@ func (c *Cluster) importNamespace(ctx context.Context, plan *Plan, progress Prog
 	if err := c.setImportState(ctx, plan.Namespace, state, during, block); err != nil {
 		return err
 	}
-	updates := slices.DeleteFunc(slices.Clone(plan.Steps), func(s *Step) bool { return s.Action != Update })
+	byAction := map[Action][]*Step{}
 	var clusterScoped, namespaced []*Step
 	for _, s := range plan.Steps[1:] {
-		if s.Action == Create {
-			if err := c.writeRecord(ctx, namespace, recordCopied, copyRecord(s.saved)); err != nil {
-				return fmt.Errorf("record the copy of %s: %w", s.Ref, err)
-			}
-		}
+		byAction[s.Action] = append(byAction[s.Action], s)
 		switch {
 		case s.Action == Hold:
-			if err := c.writeRecord(ctx, namespace, recordHeld, s.saved); err != nil {
-				return fmt.Errorf("store %s: %w", s.Ref, err)
-			}
-			s.Done = true
-			progress(s, false)
 		case s.saved.GetNamespace() == "":
 			clusterScoped = append(clusterScoped, s)
 		default:
 			namespaced = append(namespaced, s)
 		}
 	}
+	if err := c.writeRecords(ctx, namespace, recordHeld, byAction[Hold]); err != nil {
+		return err
+	}
+	for _, s := range byAction[Hold] {
+		s.Done = true
+		progress(s, false)
+	}
+	if err := c.writeRecords(ctx, namespace, recordCopied, byAction[Create]); err != nil {
+		return err
+	}
 	for _, steps := range [][]*Step{clusterScoped, namespaced} {
 		if err := c.createMissing(ctx, steps, progress); err != nil {
 			return err
 		}
 	}
-	for _, s := range updates { // Until its record has changed, the next import repeats an update.
-		if err := c.writeRecord(ctx, namespace, recordCopied, copyRecord(s.saved)); err != nil {
-			return fmt.Errorf("record the update of %s: %w", s.Ref, err)
-		}
+	// Until its record has changed, the next import repeats an update.
+	if err := c.writeRecords(ctx, namespace, recordCopied, byAction[Update]); err != nil {
+		return err
 	}
 	held, err := c.readRecords(ctx, namespace, recordHeld)
 	if err != nil {
 		return err
 	}
-	count := strconv.Itoa(len(held))
-	if err := c.setHeldCount(ctx, plan.Namespace, &count); err != nil {
+	annotations[heldCountKey] = strconv.Itoa(len(held))
+	if err := c.annotateNamespace(ctx, plan.Namespace, annotations); err != nil {
 		return err
 	}
 	return c.setImportState(ctx, plan.Namespace, during, stateHeld, block)
 }
 
 // createMissing restores the objects that do not exist, makes the planned updates, and completes an interrupted run.
-func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Progress) (err error) {
-	plan := &Plan{restoresStatus: true}
-	for _, s := range steps {
-		if s.Action == Skip {
-			continue
-		}
+func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Progress) error {
+	steps = slices.DeleteFunc(slices.Clone(steps), func(s *Step) bool { return s.Action == Skip })
+	err := concurrently(ctx, "looking for existing objects", steps, func(ctx context.Context, s *Step) (err error) {
 		if s.live, err = c.lookUp(ctx, s.saved); err != nil {
 			return fmt.Errorf("read %s: %w", s.Ref, err)
 		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	plan := &Plan{restoresStatus: true}
+	for _, s := range steps {
 		switch {
 		case s.live == nil, s.writes() && isUnconfiguredDefaultAccount(s.live):
 			s.Action, s.toCreate = Create, forCreation(s.saved)
@@ -137,7 +152,7 @@ func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Pro
 			plan.unfinished = append(plan.unfinished, s.saved)
 		}
 		if s.writes() {
-			s.omit("it exists in this cluster")
+			s.omit(noteExists)
 		}
 	}
 	slices.SortStableFunc(plan.Steps, compareSteps)

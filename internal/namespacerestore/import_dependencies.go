@@ -1,9 +1,12 @@
 package namespacerestore
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -15,74 +18,107 @@ const (
 	helmNamespaceKey = "meta.helm.sh/release-namespace"
 )
 
-// referenceFields maps the fields that name a cluster-scoped object to its kind. Custom resources use the same names.
-var referenceFields = map[string]string{
-	"priorityClassName":           "PriorityClass.scheduling.k8s.io",
-	"runtimeClassName":            "RuntimeClass.node.k8s.io",
-	"deviceClassName":             "DeviceClass.resource.k8s.io",
-	"volumeAttributesClassName":   "VolumeAttributesClass.storage.k8s.io",
-	"driver":                      "CSIDriver.storage.k8s.io",
-	"ingressClassName":            kindIngressClass,
-	"kubernetes.io/ingress.class": kindIngressClass,
-}
-
-// walkStrings calls visit for every field of a JSON value that holds a string.
-func walkStrings(value any, visit func(key, value string)) {
-	switch value := value.(type) {
-	case []any:
-		for _, item := range value {
-			walkStrings(item, visit)
-		}
-	case map[string]any:
-		for key, item := range value {
-			if s, ok := item.(string); ok {
-				visit(key, s)
-			}
-			walkStrings(item, visit)
-		}
+// helmRelease returns the release that an object belongs to or is a record of. Its name is empty if there is none.
+func helmRelease(o *object) types.NamespacedName {
+	if name, revision := helmRevision(o); revision > 0 {
+		return types.NamespacedName{Namespace: o.GetNamespace(), Name: name}
 	}
+	annotations := &object{Object: section(o, "metadata", "annotations")}
+	return types.NamespacedName{Namespace: text(annotations, helmNamespaceKey), Name: text(annotations, helmReleaseKey)}
 }
 
-// dependencySet collects the objects outside a namespace that its objects need.
+// dependencySet collects what the imported objects of a namespace need. convert adds StorageClasses, volumes and address pools.
 type dependencySet struct {
-	old              oldCluster
-	namespace        string
+	old        oldCluster
+	components *builtInObjects
+	namespace  *object
+	// takesRules is true if the namespace brings the cluster-wide policies along that apply to it.
+	takesRules bool
+
 	seen             map[*object]bool
 	groups, releases map[string]bool
 	aggregations     []map[string]any
-	found            []*object
+	// usesDefault has the kinds of the classes that some object leaves to the cluster's default.
+	usesDefault map[string]bool
+	found       []*object
 }
 
-// dependencies returns what the given objects of a namespace need from outside it, except for storage and address pools.
-func (old oldCluster) dependencies(namespace string, objects []*object) []*object {
-	d := &dependencySet{old: old, namespace: namespace, seen: map[*object]bool{}, groups: map[string]bool{}, releases: map[string]bool{}}
+func (p *importPlanner) newDependencySet(namespace *object) *dependencySet {
+	return &dependencySet{
+		old: p.old, components: p.components, namespace: namespace,
+		seen: map[*object]bool{}, groups: map[string]bool{}, releases: map[string]bool{}, usesDefault: map[string]bool{},
+	}
+}
+
+// sharedObjects returns the objects that a namespace other than their own can need without naming them.
+func (old oldCluster) sharedObjects() (shared []*object) {
+	for _, namespace := range slices.Sorted(maps.Keys(old)) {
+		for _, o := range old[namespace].sortedObjects() {
+			if release := helmRelease(o); namespace == "" || namespace == metav1.NamespaceSystem || release.Name != "" && release.Namespace != namespace {
+				shared = append(shared, o)
+			}
+		}
+	}
+	return shared
+}
+
+// complete returns all that the objects need: what they name, and the candidates that belong to them.
+func (d *dependencySet) complete(objects, candidates []*object) []*object {
+	d.follow(objects)
+	for before := -1; before != len(d.found); {
+		before = len(d.found)
+		for _, o := range candidates {
+			switch {
+			case d.seen[o]:
+			case d.components.replacement[o] != "" && !isRoleBinding(o):
+			case d.needs(o):
+				d.add(o)
+			case refOf(o).Kind == kindClusterRole && anySelectorMatches(d.aggregations, o):
+				d.addObject(o) // Otherwise the role edit would bring the custom resources of every operator along.
+			}
+		}
+	}
+	return slices.SortedFunc(slices.Values(d.found), func(a, b *object) int { return cmp.Compare(idOf(a), idOf(b)) })
+}
+
+// follow returns the further objects that the given ones name, directly or not.
+func (d *dependencySet) follow(objects []*object) []*object {
+	before := len(d.found)
 	for _, o := range objects {
 		d.seen[o] = true
 	}
 	for _, o := range objects {
+		d.addGroups(o)
 		d.addReferences(o)
 	}
-	var candidates []*object
-	for _, other := range slices.Sorted(maps.Keys(old)) {
-		if other != namespace {
-			candidates = append(candidates, old[other].sortedObjects()...)
-		}
-	}
-	for before := -1; before != len(d.found); {
-		before = len(d.found)
-		for _, o := range candidates {
-			if !d.seen[o] && d.needs(o) {
-				d.add(o)
-			}
-		}
-	}
-	return d.found
+	return slices.Clone(d.found[before:])
 }
 
 func (d *dependencySet) add(o *object) {
-	if o != nil && !d.seen[o] && refOf(o).Kind != kindNamespace && !isKubernetesDefault(o) && replacementOf(o) == "" {
+	if o != nil && !d.components.isCertain(o) {
+		d.addGroups(o)
+		d.addObject(o)
+	}
+}
+
+func (d *dependencySet) addObject(o *object) {
+	if kind := refOf(o).Kind; !d.seen[o] && kind != kindNamespace && !slices.Contains(infrastructureKinds, kind) {
 		d.seen[o], d.found = true, append(d.found, o)
 		d.addReferences(o)
+	}
+}
+
+// addGroups records the API groups that an object uses. An operator needs its CRDs even if they have no objects.
+func (d *dependencySet) addGroups(o *object) {
+	d.groups[o.GroupVersionKind().Group] = true
+	d.groups[(&object{Object: section(o, "spec", "paramKind")}).GroupVersionKind().Group] = true
+	if refOf(o).Kind == kindClusterRole && slices.Contains([]string{"admin", "edit", "view"}, o.GetName()) {
+		return
+	}
+	for _, rule := range items(o, "rules") {
+		for _, group := range texts(&object{Object: rule}, "apiGroups") {
+			d.groups[group] = true
+		}
 	}
 }
 
@@ -91,51 +127,113 @@ func (d *dependencySet) addReferences(o *object) {
 	if release, revision := helmRevision(o); revision > 0 {
 		d.releases[release] = true
 	}
-	for _, rule := range items(o, "rules") { // An operator needs its CRDs even if they have no objects.
-		for _, group := range texts(&object{Object: rule}, "apiGroups") {
-			d.groups[group] = true
-		}
-	}
 	d.aggregations = append(d.aggregations, items(o, "aggregationRule", "clusterRoleSelectors")...)
-	switch role := text(o, "roleRef", "name"); text(o, "roleRef", "kind") {
-	case "ClusterRole":
-		d.groups["*"] = d.groups["*"] || role == "cluster-admin"
-		d.add(d.old.get("", kindClusterRole, role))
-	case "Role":
-		d.add(d.old.get(o.GetNamespace(), kindRole, role))
+	if text(o, "roleRef", "kind") == "ClusterRole" && text(o, "roleRef", "name") == "cluster-admin" {
+		d.groups["*"] = true
+	}
+	if isWorkload(o) && text(podOf(o), "spec", "priorityClassName") == "" {
+		d.usesDefault[kindPriorityClass] = true
+	}
+	if refOf(o).Kind == kindIngress && text(o, "spec", "ingressClassName") == "" {
+		d.usesDefault[kindIngressClass] = true
 	}
 	for _, owner := range o.GetOwnerReferences() {
 		d.add(d.old.get("", schema.FromAPIVersionAndKind(owner.APIVersion, owner.Kind).GroupKind().String(), owner.Name))
 	}
-	walkStrings(o.Object, func(key, value string) { d.add(d.old.get("", referenceFields[key], value)) })
+	for _, key := range d.old.references(o) {
+		// A Service is of no use without its pods, which come only with their own namespace.
+		isShared := key.namespace == "" || key.namespace == metav1.NamespaceSystem && key.Kind != kindService
+		if needed := d.old.find(key); needed != nil && (isShared || key.namespace == d.namespace.GetName()) && !d.old.isRecreated(needed) {
+			d.add(needed)
+		}
+	}
 }
 
-// needs reports whether an object outside the namespace belongs to the objects that were found so far.
+// needs reports whether an object belongs to those that were found so far, although none of them names it.
 func (d *dependencySet) needs(o *object) bool {
-	if text(o, "metadata", "annotations", helmNamespaceKey) == d.namespace && d.releases[text(o, "metadata", "annotations", helmReleaseKey)] {
+	name := d.namespace.GetName()
+	if release := helmRelease(o); release.Namespace == name && d.releases[release.Name] && d.components.replacement[o] == "" {
 		return true
 	}
-	if o.GetNamespace() != "" && o.GetNamespace() != metav1.NamespaceSystem {
+	if home := o.GetNamespace(); home != "" && home != name && home != metav1.NamespaceSystem {
 		return false
 	}
-	has := func(kind, namespace, name string) bool {
-		return namespace == d.namespace && d.seen[d.old.get(namespace, kind, name)]
-	}
+	has := func(key objectKey) bool { return key.namespace == name && d.seen[d.old.find(key)] }
 	switch refOf(o).Kind {
 	case kindCRD:
 		return d.groups["*"] || d.groups[text(o, "spec", "group")]
-	case kindClusterRole:
-		return anySelectorMatches(d.aggregations, o)
 	case kindClusterRoleBinding, kindRoleBinding:
-		return slices.ContainsFunc(items(o, "subjects"), func(fields map[string]any) bool {
-			s := &object{Object: fields}
-			return has(s.GetKind(), text(s, "namespace"), text(s, "name")) || text(s, "name") == "system:serviceaccounts:"+d.namespace
+		return slices.ContainsFunc(serviceAccountsOf(o), func(account objectKey) bool {
+			return has(account) || account.namespace == name && account.Name == ""
 		})
 	case kindMutatingWebhook, kindValidatingWebhook, kindAPIService:
-		return slices.ContainsFunc(backends(o), func(b backend) bool { return has(kindService, b.Namespace, b.Name) })
+		return slices.ContainsFunc(backends(o), func(b backend) bool { return has(objectKey{b.Namespace, Ref{kindService, b.Name}}) })
+	case kindValidatingBinding, kindMutatingBinding:
+		return d.takesRules && d.takesPolicyBinding(o)
+	case kindClusterPolicy:
+		return d.takesRules && d.old.appliesTo(o, d.namespace)
+	case kindPriorityClass:
+		return d.usesDefault[kindPriorityClass] && field(o, "globalDefault") == true
+	case kindIngressClass:
+		return d.usesDefault[kindIngressClass] && o.GetAnnotations()["ingressclass.kubernetes.io/is-default-class"] == "true"
+	case "Endpoints":
+		return has(objectKey{o.GetNamespace(), Ref{kindService, o.GetName()}})
+	case kindEndpointSlice:
+		return has(objectKey{o.GetNamespace(), Ref{kindService, o.GetLabels()[discoveryv1.LabelServiceName]}})
+	case kindClaim:
+		return o.GetNamespace() == name && slices.ContainsFunc(d.old.in(name).ofKind(kindStatefulSet), func(set *object) bool {
+			return d.seen[set] && isClaimOf(set, o)
+		})
 	}
 	group := o.GroupVersionKind().Group
 	return o.GetNamespace() == "" && !isKubernetesGroup(group) && d.groups[group]
+}
+
+// takesPolicyBinding keeps a binding together with its parameters, without which it may deny every request.
+func (d *dependencySet) takesPolicyBinding(binding *object) bool {
+	if home := text(binding, "spec", "paramRef", "namespace"); home != "" && home != metav1.NamespaceSystem {
+		return home == d.namespace.GetName()
+	}
+	return d.old.appliesTo(binding, d.namespace)
+}
+
+// appliesTo reports whether a cluster-wide policy or webhook configuration selects a namespace.
+func (old oldCluster) appliesTo(o, namespace *object) bool {
+	switch refOf(o).Kind {
+	case kindValidatingBinding, kindMutatingBinding:
+		policy := old.find(policyKey(o))
+		return policy != nil && selectorMatches(section(o, "spec", "matchResources", "namespaceSelector"), namespace) &&
+			selectorMatches(section(policy, "spec", "matchConstraints", "namespaceSelector"), namespace)
+	case kindClusterPolicy:
+		return selectorMatches(section(o, "spec", "subject", "namespaces"), namespace) &&
+			selectorMatches(section(o, "spec", "subject", "pods", "namespaceSelector"), namespace)
+	case kindMutatingWebhook, kindValidatingWebhook:
+		return slices.ContainsFunc(items(o, "webhooks"), func(fields map[string]any) bool {
+			webhook := &object{Object: fields}
+			return selectorMatches(section(webhook, "namespaceSelector"), namespace) && old.in(namespace.GetName()).usesGroupOf(webhook)
+		})
+	}
+	return false
+}
+
+// usesGroupOf reports whether a webhook intercepts an API group of the namespace's objects.
+func (s *State) usesGroupOf(webhook *object) bool {
+	for _, rule := range items(webhook, "rules") {
+		groups := texts(&object{Object: rule}, "apiGroups")
+		for kind := range s.byKind {
+			if _, group, _ := strings.Cut(kind, "."); slices.Contains(groups, group) || slices.Contains(groups, "*") {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func isClaimOf(set, claim *object) bool {
+	return slices.ContainsFunc(items(set, "spec", "volumeClaimTemplates"), func(template map[string]any) bool {
+		_, isMember := ordinalOf((&object{Object: template}).GetName()+"-"+set.GetName(), claim.GetName())
+		return isMember
+	})
 }
 
 // backend is a Service that the API server calls. Requests do not fail while an optional one is down.

@@ -1,6 +1,7 @@
 package namespacerestore
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -12,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sitedns"
 )
 
-// DNSSettings is what the old CoreDNS configuration becomes.
+// DNSSettings is what the old cluster's DNS configuration becomes.
 type DNSSettings struct {
 	// Commands are `controld dns` command lines. The import does not run them, because they affect all pods.
 	Commands []string `json:"commands"`
@@ -21,7 +22,7 @@ type DNSSettings struct {
 }
 
 // operationalPlugins do not change which names resolve.
-var operationalPlugins = []string{"errors", "health", "ready", "prometheus", "cache", "loop", "reload", "loadbalance", "log", "debug", "bufsize"}
+var operationalPlugins = []string{"errors", "health", "ready", "prometheus", "cache", "loop", "reload", "loadbalance", "log", "debug", "bufsize", "bind"}
 
 // directive is a line of a Corefile with its block.
 type directive struct {
@@ -70,10 +71,16 @@ type dnsConverter struct {
 	files       map[string]string
 	settings    sitedns.Settings
 	unsupported []string
+	// ownServers are the forwarding targets that stand for the old cluster's DNS.
+	ownServers []string
 }
 
-func (old oldCluster) convertDNS() DNSSettings {
-	c := &dnsConverter{files: map[string]string{}, unsupported: []string{}, settings: sitedns.Settings{Stubs: map[string][]string{}, Hosts: map[string][]string{}}}
+// convertDNS converts the configuration of CoreDNS, and then that of NodeLocal DNS, which answers pods first.
+func (old oldCluster) convertDNS(components *builtInObjects) DNSSettings {
+	c := &dnsConverter{
+		files: map[string]string{}, unsupported: []string{}, ownServers: []string{"__PILLAR__CLUSTER__DNS__", "__PILLAR__UPSTREAM__SERVERS__"},
+		settings: sitedns.Settings{Stubs: map[string][]string{}, Hosts: map[string][]string{}},
+	}
 	for name, directory := range map[string]string{"coredns": "/etc/coredns/", "coredns-custom": "/etc/coredns/custom/"} {
 		if o := old.get(metav1.NamespaceSystem, kindConfigMap, name); o != nil {
 			for key := range section(o, "data") {
@@ -81,7 +88,23 @@ func (old oldCluster) convertDNS() DNSSettings {
 			}
 		}
 	}
-	for _, server := range c.expandImports(parseCorefile(c.files["/etc/coredns/Corefile"])) {
+	for _, service := range old.ofKind(kindService) {
+		if components.replacement[service] == clusterDNS {
+			c.ownServers = append(c.ownServers, clusterIPs(service)...)
+		}
+	}
+	c.convertCorefile(c.files["/etc/coredns/Corefile"])
+	for _, o := range old.ofKind(kindConfigMap) {
+		if components.replacement[o] == clusterDNS && o != old.get(metav1.NamespaceSystem, kindConfigMap, "coredns") {
+			c.convertCorefile(text(o, "data", "Corefile"))
+			c.convertKubeDNS(o)
+		}
+	}
+	return DNSSettings{Commands: append([]string{}, c.settings.Commands()...), Unsupported: c.unsupported}
+}
+
+func (c *dnsConverter) convertCorefile(corefile string) {
+	for _, server := range c.expandImports(parseCorefile(corefile)) {
 		if len(server.block) == 0 || strings.HasPrefix(server.words[0], "(") {
 			c.unsupported = append(c.unsupported, strings.Join(server.words, " "))
 			continue
@@ -94,7 +117,40 @@ func (old oldCluster) convertDNS() DNSSettings {
 			}
 		}
 	}
-	return DNSSettings{Commands: append([]string{}, c.settings.Commands()...), Unsupported: c.unsupported}
+}
+
+// convertKubeDNS converts the settings in the format of kube-dns, which NodeLocal DNS reads too.
+func (c *dnsConverter) convertKubeDNS(o *object) {
+	var stubs map[string][]string
+	if value := text(o, "data", "stubDomains"); value != "" {
+		if json.Unmarshal([]byte(value), &stubs) != nil || !c.add(sitedns.Settings{Stubs: stubs}) {
+			c.unsupported = append(c.unsupported, "stubDomains "+value)
+		}
+	}
+	var upstreams []string
+	if value := text(o, "data", "upstreamNameservers"); value != "" {
+		if json.Unmarshal([]byte(value), &upstreams) != nil || !c.add(sitedns.Settings{Upstreams: upstreams}) {
+			c.unsupported = append(c.unsupported, "upstreamNameservers "+value)
+		}
+	}
+}
+
+// isTripod reports whether the old cluster is a Tripod, whose DNS settings are not objects of the Kubernetes API.
+func (old oldCluster) isTripod() bool {
+	return old.get("", kindClusterRole, "tripod:peer-bootstrapper") != nil
+}
+
+// addTripodSettings takes the result of reading the settings of an old Tripod cluster.
+func (d *DNSSettings) addTripodSettings(settings sitedns.Settings, err error) {
+	if err == nil {
+		settings, err = settings.Normalize()
+	}
+	if err != nil {
+		d.Unsupported = append(d.Unsupported,
+			fmt.Sprintf("all that `controld dns` shows on a peer of the old cluster, because reading them failed: %v", err))
+		return
+	}
+	d.Commands = append(d.Commands, settings.Commands()...)
 }
 
 // expandImports resolves the imports with which k3s reads the ConfigMap coredns-custom.
@@ -145,6 +201,9 @@ func (c *dnsConverter) convert(zone string, d *directive) bool {
 		for _, server := range args[1:] {
 			servers = append(servers, strings.TrimPrefix(server, "dns://"))
 		}
+		if !slices.ContainsFunc(servers, func(server string) bool { return !slices.Contains(c.ownServers, strings.TrimSuffix(server, ":53")) }) {
+			return true
+		}
 		if zone != "." {
 			return c.add(sitedns.Settings{Stubs: map[string][]string{zone: servers}})
 		}
@@ -173,7 +232,9 @@ func (c *dnsConverter) add(more sitedns.Settings) bool {
 	if err != nil {
 		return false
 	}
-	c.settings.Upstreams = append(c.settings.Upstreams, more.Upstreams...)
+	if len(more.Upstreams) > 0 {
+		c.settings.Upstreams = more.Upstreams
+	}
 	maps.Copy(c.settings.Stubs, more.Stubs)
 	for name, addresses := range more.Hosts {
 		c.settings.Hosts[name] = slices.Compact(append(c.settings.Hosts[name], addresses...))

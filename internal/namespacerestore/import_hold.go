@@ -33,6 +33,8 @@ const (
 	importBlockLabel = "tripod.dev/import-hold"
 	// heldCountKey annotates a Namespace with the number of its held objects, until the start has created them.
 	heldCountKey = "tripod.dev/import-held-count"
+	// runningKey annotates a held Namespace with an object that was running in the old cluster during the last import.
+	runningKey = "tripod.dev/import-running"
 	// UnstartedImports is the label selector of the Namespaces that wait for `controld import start`.
 	UnstartedImports = importStateLabel + " in (" + stateCopying + "," + stateHeld + "," + stateStarting + ")"
 )
@@ -111,9 +113,16 @@ func (c *Cluster) setImportState(ctx context.Context, namespace, from, to string
 	return mergePatch(ctx, client, namespace, "metadata", map[string]any{"resourceVersion": live.GetResourceVersion(), "labels": labels})
 }
 
-// setHeldCount removes the annotation if count is nil.
-func (c *Cluster) setHeldCount(ctx context.Context, namespace string, count *string) error {
-	return mergePatch(ctx, c.core("namespaces", ""), namespace, "metadata", map[string]any{"annotations": map[string]*string{heldCountKey: count}})
+// annotateNamespace removes the annotations whose values are empty.
+func (c *Cluster) annotateNamespace(ctx context.Context, namespace string, annotations map[string]string) error {
+	patch := map[string]*string{}
+	for key, value := range annotations {
+		patch[key] = nil
+		if value != "" {
+			patch[key] = &value
+		}
+	}
+	return mergePatch(ctx, c.core("namespaces", ""), namespace, "metadata", map[string]any{"annotations": patch})
 }
 
 // lacksHeldObjects reports whether the import has stored more held objects than were found.
@@ -127,18 +136,23 @@ func lacksHeldObjects(namespace *object, found int) bool {
 
 // ensure creates an object unless it exists.
 func (c *Cluster) ensure(ctx context.Context, o runtime.Object) error {
+	if err := c.createTyped(ctx, o); !apierrors.IsAlreadyExists(err) {
+		return err
+	}
+	return nil
+}
+
+func (c *Cluster) createTyped(ctx context.Context, o runtime.Object) error {
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o)
 	if err != nil {
 		return err
 	}
 	converted := &object{Object: fields}
 	client, err := c.resource(converted.GroupVersionKind(), converted.GetNamespace())
-	if err == nil {
-		_, err = client.Create(ctx, converted, metav1.CreateOptions{})
+	if err != nil {
+		return err
 	}
-	if apierrors.IsAlreadyExists(err) {
-		return nil
-	}
+	_, err = client.Create(ctx, converted, metav1.CreateOptions{})
 	return err
 }
 
@@ -164,10 +178,7 @@ func (c *Cluster) writeRecord(ctx context.Context, namespace *object, kind recor
 	}
 	hash := sha256.Sum256(fmt.Append(nil, namespace.GetUID(), kind, idOf(o)))
 	name := fmt.Sprintf("import-%s-%x", namespace.GetName(), hash[:12])
-	if err := mergePatch(ctx, c.core("secrets", metav1.NamespaceSystem), name, "data", map[string]any{recordKey: compressed.Bytes()}); !apierrors.IsNotFound(err) {
-		return err
-	}
-	return c.ensure(ctx, &corev1.Secret{
+	err := c.createTyped(ctx, &corev1.Secret{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: kindSecret},
 		ObjectMeta: metav1.ObjectMeta{
 			Name: name, Namespace: metav1.NamespaceSystem,
@@ -176,6 +187,25 @@ func (c *Cluster) writeRecord(ctx context.Context, namespace *object, kind recor
 		},
 		Type: importStateLabel,
 		Data: map[string][]byte{recordKey: compressed.Bytes()},
+	})
+	if !apierrors.IsAlreadyExists(err) {
+		return err
+	}
+	return mergePatch(ctx, c.core("secrets", metav1.NamespaceSystem), name, "data", map[string]any{recordKey: compressed.Bytes()})
+}
+
+// writeRecords stores a record for the object of each step.
+func (c *Cluster) writeRecords(ctx context.Context, namespace *object, kind recordType, steps []*Step) error {
+	activity := "recording the objects of namespace " + namespace.GetName()
+	return concurrently(ctx, activity, steps, func(ctx context.Context, s *Step) error {
+		content := s.saved
+		if kind == recordCopied {
+			content = copyRecord(s.saved)
+		}
+		if err := c.writeRecord(ctx, namespace, kind, content); err != nil {
+			return fmt.Errorf("store the record of %s: %w", s.Ref, err)
+		}
+		return nil
 	})
 }
 
@@ -203,15 +233,15 @@ func (c *Cluster) readRecords(ctx context.Context, namespace *object, kind recor
 	return objects, nil
 }
 
-func deleteSelected(ctx context.Context, client dynamic.ResourceInterface, selection metav1.ListOptions) (found int, err error) {
+func (c *Cluster) deleteSelected(ctx context.Context, activity string, client dynamic.ResourceInterface, selection metav1.ListOptions) (int, error) {
 	list, err := client.List(ctx, selection)
 	if err != nil {
 		return 0, err
 	}
-	for _, o := range list.Items {
-		if err := client.Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
-			return 0, err
+	return len(list.Items), concurrently(ctx, activity, list.Items, func(ctx context.Context, o object) error {
+		if err := client.Delete(ctx, o.GetName(), metav1.DeleteOptions{}); !apierrors.IsNotFound(err) {
+			return err
 		}
-	}
-	return len(list.Items), nil
+		return nil
+	})
 }

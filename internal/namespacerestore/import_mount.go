@@ -90,7 +90,7 @@ func mountPod(claim *object, node string) *corev1.Pod {
 
 func (c *Cluster) unmountVolumes(ctx context.Context, namespace string) error {
 	err := wait.PollUntilContextTimeout(ctx, time.Second, c.RetryFor, true, func(ctx context.Context) (bool, error) {
-		found, err := deleteSelected(ctx, c.core("pods", namespace), metav1.ListOptions{LabelSelector: mountLabel})
+		found, err := c.deleteSelected(ctx, "unmounting the volumes", c.core("pods", namespace), metav1.ListOptions{LabelSelector: mountLabel})
 		return found == 0, err
 	})
 	if err != nil {

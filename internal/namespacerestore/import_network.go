@@ -15,7 +15,10 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-const kindAddressPool = "AddressPool." + pool.Group
+const (
+	kindAddressPool = "AddressPool." + pool.Group
+	kindBGPPeer     = "BGPPeer." + pool.Group
+)
 
 // AddressPool is what a pool of MetalLB becomes.
 type AddressPool struct {
@@ -64,6 +67,11 @@ func (p *importPlanner) readNetworks(ctx context.Context) error {
 	return p.convertPools()
 }
 
+// isMetalLBConfig reports whether an object is the ConfigMap that has the pools of MetalLB before 0.13.
+func isMetalLBConfig(o *object) bool {
+	return refOf(o).Kind == kindConfigMap && strings.Contains(text(o, "data", "config"), "address-pools:")
+}
+
 func (p *importPlanner) convertPools() error {
 	add := func(name string, addresses, namespaces, warnings []string, l2, bgp bool) {
 		converted := AddressPool{Name: "metallb-" + name, Namespaces: namespaces, Warnings: warnings} // Both clusters often have a pool named default.
@@ -92,7 +100,10 @@ func (p *importPlanner) convertPools() error {
 		l2, bgp := advertised("L2Advertisement.metallb.io"), advertised("BGPAdvertisement.metallb.io")
 		add(o.GetName(), texts(o, "spec", "addresses"), namespaces, warnings, l2, bgp)
 	}
-	if o := p.old.get("metallb-system", kindConfigMap, "config"); o != nil && len(p.plan.AddressPools) == 0 { // MetalLB before 0.13
+	for _, o := range p.old.ofKind(kindConfigMap) {
+		if !isMetalLBConfig(o) || len(p.plan.AddressPools) > 0 {
+			continue
+		}
 		var config struct {
 			Pools []struct {
 				Name, Protocol string
@@ -102,7 +113,7 @@ func (p *importPlanner) convertPools() error {
 			} `json:"address-pools"`
 		}
 		if err := yaml.Unmarshal([]byte(text(o, "data", "config")), &config); err != nil {
-			return fmt.Errorf("parse the old cluster's ConfigMap metallb-system/config: %w", err)
+			return fmt.Errorf("parse MetalLB's pools in the old cluster's %s: %w", keyOf(o), err)
 		}
 		for _, old := range config.Pools {
 			var warnings []string
@@ -192,14 +203,55 @@ func (a bgpAttributes) warnings(advertisement string) (warnings []string) {
 	return warnings
 }
 
-// poolOf returns the name of the AddressPool that has an address in an old Tripod cluster, or "".
-func (old oldCluster) poolOf(address netip.Addr) string {
+// poolOf returns the AddressPool that has an address in an old Tripod cluster, or nil.
+func (old oldCluster) poolOf(address netip.Addr) *object {
 	for _, o := range old.ofKind(kindAddressPool) {
 		if (AddressPool{Addresses: texts(o, "spec", "addresses")}).contains(address) {
-			return o.GetName()
+			return o
 		}
 	}
-	return ""
+	return nil
+}
+
+// hasAllAddressesOf reports whether this cluster's pools cover an old AddressPool.
+func (p *importPlanner) hasAllAddressesOf(o *object) bool {
+	return !slices.ContainsFunc(texts(o, "spec", "addresses"), func(addresses string) bool {
+		old, err := pool.ParseRange(addresses)
+		return err != nil || !slices.ContainsFunc(p.poolRanges, func(r pool.Range) bool { return r.Contains(old.First) && r.Contains(old.Last) })
+	})
+}
+
+// copyOfPool returns the object to import for an old Tripod cluster's pool, whose name may be taken in this one.
+func (p *importPlanner) copyOfPool(o *object) *object {
+	if p.own[keyOf(o)] == nil {
+		return o
+	}
+	renamed := o.DeepCopy()
+	renamed.SetName("imported-" + o.GetName())
+	p.renamedPools[keyOf(o)] = renamed.GetName()
+	return renamed
+}
+
+// convertTripodPool turns automatic assignment off, because the old cluster may still use the pool's other addresses. It
+// returns the routers to which the pool is announced.
+func (p *importPlanner) convertTripodPool(s *Step) (peers []*object) {
+	delete(s.saved.Object, "status")
+	if field(s.saved, "spec", "autoAssign") != false {
+		section(s.saved, "spec")["autoAssign"] = false
+		s.Note = "it gets autoAssign: false, because the old cluster may still assign its addresses"
+	}
+	for _, converted := range p.plan.AddressPools {
+		if converted.Name == s.Name && len(converted.Warnings) > 0 {
+			s.warn("some settings of MetalLB's pool are dropped: the report lists them at its end")
+		}
+	}
+	named := texts(s.saved, "spec", "bgp", "peers")
+	for _, peer := range p.old.ofKind(kindBGPPeer) {
+		if slices.Contains(texts(s.saved, "spec", "announce"), "BGP") && (len(named) == 0 || slices.Contains(named, peer.GetName())) {
+			peers = append(peers, peer)
+		}
+	}
+	return peers
 }
 
 // convertService makes a Service request its old load balancer addresses, and returns the pools that it needs.
@@ -211,9 +263,11 @@ func (p *importPlanner) convertService(s *Step) (pools []*object) {
 			s.Note = "it gets a new cluster IP, because " + ip + " is outside this cluster's range"
 		}
 	}
+	deleteKeys(section(s.saved, "metadata", "annotations"), pool.GivenKey) // Nodes announce these addresses, even without a pool.
 	if !isLoadBalancer(s.saved) {
 		return nil
 	}
+	requested := p.old.get("", kindAddressPool, s.saved.GetAnnotations()[pool.PoolKey])
 	var kept []string
 	for _, ingress := range items(s.saved, "status", "loadBalancer", "ingress") {
 		address, err := netip.ParseAddr(fmt.Sprint(ingress["ip"]))
@@ -223,11 +277,18 @@ func (p *importPlanner) convertService(s *Step) (pools []*object) {
 			kept = append(kept, address.String())
 		case i >= 0:
 			kept, pools = append(kept, address.String()), append(pools, p.plan.AddressPools[i].object())
-		case p.old.poolOf(address) != "":
-			s.warn("its address %s is from the old cluster's AddressPool %s: to keep it, add it to a pool here with autoAssign: false, and repeat the import", address, p.old.poolOf(address))
+		case p.old.poolOf(address) != nil:
+			kept, pools = append(kept, address.String()), append(pools, p.copyOfPool(p.old.poolOf(address)))
 		default: // The ServiceLB of k3s uses the nodes' own addresses.
 			s.warn("its address %s is in no address pool, so it needs another: update its clients and DNS records", address)
 		}
+	}
+	switch {
+	case requested == nil:
+	case len(kept) > 0: // The addresses determine the pool, which may have another name here.
+		deleteKeys(section(s.saved, "metadata", "annotations"), pool.PoolKey)
+	case p.own[keyOf(requested)] == nil:
+		pools = append(pools, requested)
 	}
 	if len(kept) > 0 {
 		annotate(s.saved, pool.AddressesKey, strings.Join(kept, ","))
@@ -237,7 +298,9 @@ func (p *importPlanner) convertService(s *Step) (pools []*object) {
 	if key := cmp.Or(annotations["metallb.io/allow-shared-ip"], annotations["metallb.universe.tf/allow-shared-ip"]); key != "" {
 		annotate(s.saved, pool.ShareKey, key)
 	}
-	if class := text(s.saved, "spec", "loadBalancerClass"); class != "" {
+	if class := text(s.saved, "spec", "loadBalancerClass"); class != "" && !slices.ContainsFunc(pools, func(o *object) bool {
+		return text(o, "spec", "loadBalancerClass") == class
+	}) {
 		s.warn("it stays pending until an AddressPool has the loadBalancerClass %s", class)
 	}
 	return pools

@@ -70,16 +70,3 @@ func TestConvertPools_ReportsBGPAttributes(t *testing.T) {
 		}
 	}
 }
-
-func TestConvertService_NamesThePoolOfATripodSource(t *testing.T) {
-	p := &importPlanner{old: oldCluster{}, plan: newImportPlan()}
-	o := parseObject(t, source("network.tripod.dev/v1 AddressPool", "office", "spec: {addresses: [192.0.2.0/24]}"))
-	p.old.in("").objects[refOf(o)] = o
-	p.old.in("").dropGenerated()
-	s := &Step{saved: parseObject(t, source("v1 Service", "web", "spec: {type: LoadBalancer}, status: {loadBalancer: {ingress: [{ip: 192.0.2.7}]}}"))}
-	p.convertService(s)
-	p.listLeftOut()
-	if note := p.plan.LeftOut[0].Note; !strings.Contains(s.Warning, "AddressPool office") || !strings.Contains(note, "still assign") {
-		t.Errorf("got the warning %q and the note %q, want the pool's name and why it is left out", s.Warning, note)
-	}
-}

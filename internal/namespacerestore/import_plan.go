@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -34,7 +33,7 @@ type ImportOptions struct {
 }
 
 func (o ImportOptions) selects(namespace string) bool {
-	return slices.Contains(o.Namespaces, namespace) || len(o.Namespaces) == 0 && !isSystemNamespace(namespace)
+	return slices.Contains(o.Namespaces, namespace) || len(o.Namespaces) == 0 && namespace != "" && !isSystemNamespace(namespace)
 }
 
 // importPlanner builds an ImportPlan. It only reads from the target.
@@ -43,34 +42,53 @@ type importPlanner struct {
 	target *Cluster
 	old    oldCluster
 	plan   *ImportPlan
-	// planned has the IDs of the objects that have a step.
-	planned map[string]bool
+	// own has this cluster's counterparts of the old objects that are cluster-scoped or in a system namespace.
+	own        map[objectKey]*object
+	components *builtInObjects
+	shared     []*object
+	// planned has the step of each object that has one. started has the objects of the namespaces that have been started.
+	planned map[objectKey]*Step
+	started map[objectKey]bool
 
-	classes       map[string]*object
-	serviceRanges []netip.Prefix
-	poolRanges    []pool.Range
+	defaultPriority         string
+	classes                 map[string]*object
+	nodes                   map[string]bool
+	serviceRanges           []netip.Prefix
+	podRanges, oldPodRanges []netip.Prefix
+	poolRanges              []pool.Range
+	// renamedPools has the new names of an old Tripod cluster's AddressPools.
+	renamedPools map[objectKey]string
+}
+
+func newImportPlanner(target *Cluster, old oldCluster, options ImportOptions) *importPlanner {
+	plan := newImportPlan()
+	plan.isPartial = len(options.Namespaces) > 0
+	return &importPlanner{
+		ImportOptions: options, target: target, old: old, plan: plan, components: old.findBuiltInObjects(), shared: old.sharedObjects(),
+		planned: map[objectKey]*Step{}, started: map[objectKey]bool{}, renamedPools: map[objectKey]string{},
+	}
 }
 
 // idOf identifies an object within a cluster.
 func idOf(o *object) string { return o.GetNamespace() + "/" + refOf(o).String() }
 
 // PlanImport reads both clusters, and decides what to copy from source. It changes nothing.
-func (c *Cluster) PlanImport(ctx context.Context, source *Cluster, options ImportOptions) (*ImportPlan, error) {
-	old, err := source.readForImport(ctx, c, options)
+func (c *Cluster) PlanImport(ctx context.Context, source *ImportSource, options ImportOptions) (*ImportPlan, error) {
+	old, unread, err := source.readForImport(ctx, c, options)
 	if err != nil {
 		return nil, err
 	}
-	return c.planImport(ctx, old, options)
-}
-
-func (c *Cluster) planImport(ctx context.Context, old oldCluster, options ImportOptions) (*ImportPlan, error) {
-	p := &importPlanner{ImportOptions: options, target: c, old: old, plan: newImportPlan(), planned: map[string]bool{}}
-	for _, prepare := range []func(context.Context) error{p.checkOptions, p.readStorageClasses, p.readNetworks} {
+	p := newImportPlanner(c, old, options)
+	p.plan.LeftOut = append(p.plan.LeftOut, unread...)
+	for _, prepare := range []func(context.Context) error{p.checkOptions, p.readOwnObjects, p.readStorageClasses, p.readNetworks, p.readNodes} {
 		if err := prepare(ctx); err != nil {
 			return nil, err
 		}
 	}
-	p.plan.DNS = old.convertDNS()
+	p.plan.DNS = old.convertDNS(p.components)
+	if old.isTripod() {
+		p.plan.DNS.addTripodSettings(source.readDNS(ctx))
+	}
 	for _, namespace := range old.ofKind(kindNamespace) {
 		if p.selects(namespace.GetName()) && namespace.GetDeletionTimestamp() == nil && !slices.ContainsFunc(p.Exclude, refOf(namespace).matches) {
 			if err := p.planNamespace(ctx, namespace); err != nil {
@@ -78,6 +96,7 @@ func (c *Cluster) planImport(ctx context.Context, old oldCluster, options Import
 			}
 		}
 	}
+	p.warnOfUnmetNeeds()
 	p.listLeftOut()
 	slices.Sort(p.plan.MissingImages)
 	p.plan.MissingImages = slices.Compact(p.plan.MissingImages)
@@ -104,9 +123,16 @@ func (p *importPlanner) checkOptions(ctx context.Context) error {
 	}
 	var refs []Ref
 	for _, state := range p.old {
-		refs = append(refs, state.sortedRefs()...)
+		for _, objects := range state.byKind {
+			for _, o := range objects {
+				refs = append(refs, refOf(o))
+			}
+		}
 	}
-	for _, crd := range p.old.ofKind(kindCRD) { // An excluded kind may be unreadable.
+	for _, unread := range p.plan.LeftOut {
+		refs = append(refs, unread.Ref)
+	}
+	for _, crd := range p.old.ofKind(kindCRD) {
 		refs = append(refs, Ref{Kind: definedKind(crd)})
 	}
 	if pattern, found := unmatchedPattern(refs, slices.Concat(p.Include, p.Exclude)); found {
@@ -138,21 +164,15 @@ func (p *importPlanner) planNamespace(ctx context.Context, namespace *object) er
 	if live != nil && live.GetDeletionTimestamp() != nil {
 		return errors.New("it is still being deleted in this cluster: wait until it is gone")
 	}
-	objects := slices.DeleteFunc(p.old.in(name).sortedObjects(), func(o *object) bool { return !isIncluded(p.Include, refOf(o)) })
-	for _, o := range p.old.in("").sortedObjects() {
-		if ref := refOf(o); ref.Kind != kindNamespace && slices.ContainsFunc(p.Include, ref.matches) {
-			objects = append(objects, o)
-		}
-	}
-	dependencies := p.old.dependencies(name, objects)
-	slices.SortFunc(dependencies, func(a, b *object) int { return cmp.Compare(idOf(a), idOf(b)) })
-	objects = slices.Concat([]*object{namespace}, objects, dependencies)
+	needed := p.newDependencySet(namespace)
+	objects := p.selectObjects(needed)
 	// The application may have deleted objects since its start, and they must not come back unasked.
 	if state := importState(live); state == stateStarting || state == stateStarted && len(p.Include) == 0 {
 		for _, o := range objects {
-			p.planned[idOf(o)] = true
+			p.started[keyOf(o)] = true
 		}
 		plan.Steps = []*Step{{Ref: refOf(namespace), Action: Keep, Note: "it has been started, so nothing is copied again"}}
+		p.planned[keyOf(namespace)] = plan.Steps[0]
 		return nil
 	}
 	held, err := p.target.readRecords(ctx, live, recordHeld)
@@ -169,35 +189,96 @@ func (p *importPlanner) planNamespace(ctx context.Context, namespace *object) er
 		if objects = objects[1:]; seen[idOf(o)] {
 			continue
 		}
-		seen[idOf(o)], p.planned[idOf(o)] = true, true
+		seen[idOf(o)] = true
 		step := &Step{Ref: refOf(o), Action: Create, saved: o.DeepCopy()}
-		plan.Steps = append(plan.Steps, step)
-		if p.omitIfUnwanted(name, step); !step.writes() {
+		isShared := needed.seen[o] && p.components.replacement[o] != ""
+		if !isShared && p.components.omitIfReplaced(step, o) && step.Warning == "" {
+			continue // The report lists the objects of a component together, at its end.
+		}
+		p.omitIfUnwanted(name, step)
+		if step.writes() {
+			if earlier := held[idOf(o)]; earlier != nil {
+				undoStop(step.saved, earlier)
+			}
+			// A converted object comes first, and so replaces the original if a Helm release owns that.
+			further := p.convert(step)
+			objects = slices.Concat(further, needed.follow(further), objects)
+			if step.live, err = p.target.lookUp(ctx, step.saved); err != nil {
+				return fmt.Errorf("read %s: %w", step.Ref, err)
+			}
+			step.chooseImportAction(name, held[idOf(o)], copied[idOf(o)])
+		}
+		isDependency := o != namespace && o.GetNamespace() != name
+		if isDependency && step.Action == Keep && step.Warning == "" && copied[idOf(o)] == nil && isKubernetesDefault(step.live) {
 			continue
 		}
-		if earlier := held[idOf(o)]; earlier != nil {
-			undoStop(step.saved, earlier)
+		plan.Steps = append(plan.Steps, step)
+		if home := o.GetNamespace(); home == "" || home == name || step.Action != Skip {
+			p.planned[keyOf(o)] = step
 		}
-		// A converted object comes first, and so replaces the original if a Helm release owns that.
-		objects = append(p.convert(step), objects...)
-		if step.live, err = p.target.lookUp(ctx, o); err != nil {
-			return fmt.Errorf("read %s: %w", step.Ref, err)
-		}
-		step.chooseImportAction(name, held[idOf(o)], copied[idOf(o)])
+	}
+	p.plan.annotations[name] = map[string]string{}
+	if running := p.findRunning(plan); running != "" || len(p.Include) == 0 { // Some objects do not show that all have stopped.
+		p.plan.annotations[name][runningKey] = running
 	}
 	return p.warnOfObsolete(ctx, plan, held, copied)
+}
+
+// selectObjects returns a Namespace, the objects that the options select in it, and their dependencies.
+func (p *importPlanner) selectObjects(needed *dependencySet) []*object {
+	local := p.old.in(needed.namespace.GetName()).sortedObjects()
+	selected := slices.DeleteFunc(slices.Clone(local), func(o *object) bool { return !isIncluded(p.Include, refOf(o)) })
+	for _, o := range p.old.in("").sortedObjects() {
+		if ref := refOf(o); ref.Kind != kindNamespace && slices.ContainsFunc(p.Include, ref.matches) {
+			selected = append(selected, o)
+		}
+	}
+	roots := slices.DeleteFunc(slices.Clone(selected), func(o *object) bool {
+		return p.components.replacement[o] != "" && !p.isNamed(o) || slices.ContainsFunc(p.Exclude, refOf(o).matches)
+	})
+	// A policy alone must not hold a namespace such as default, which gets nothing else.
+	needed.takesRules = len(p.Include) == 0 && slices.ContainsFunc(roots, func(o *object) bool { return !isUnconfiguredDefaultAccount(o) })
+	return slices.Concat([]*object{needed.namespace}, selected, needed.complete(roots, slices.Concat(p.shared, local)))
+}
+
+// isNamed reports whether --include has an object's name, which overrides the guess that it belongs to a component.
+func (p *importPlanner) isNamed(o *object) bool {
+	return replacementByGroup(o) == "" && slices.ContainsFunc(p.Include, func(pattern string) bool {
+		return strings.Contains(pattern, "/") && refOf(o).matches(pattern)
+	})
+}
+
+// findRunning names a sign that the application still runs in the old cluster, or returns "".
+func (p *importPlanner) findRunning(plan *Plan) string {
+	for _, s := range plan.Steps {
+		o := p.old.find(keyOf(s.saved))
+		if s.Action != Hold || o == nil || !isWorkload(o) || hasFinished(o) {
+			continue
+		}
+		isScheduled := s.Kind == kindScheduledJob && field(o, "spec", "suspend") != true
+		if isScheduled || number(o, "spec", "replicas") > 0 || number(o, "status", "currentNumberScheduled") > 0 {
+			return s.Ref.String()
+		}
+	}
+	for _, pod := range p.old.in(plan.Namespace).ofKind(kindPod) {
+		isRunning := text(pod, "status", "phase") == string(corev1.PodRunning) && replacementByImage(pod) == "" && !isStaticPod(pod)
+		if isRunning && (len(p.Include) == 0 || p.planned[keyOf(pod)] != nil) {
+			return refOf(pod).String()
+		}
+	}
+	return ""
 }
 
 func (p *importPlanner) omitIfUnwanted(namespace string, s *Step) {
 	kind, home := s.saved.GroupVersionKind(), s.saved.GetNamespace()
 	switch {
 	case slices.ContainsFunc(p.Exclude, s.matches):
-		s.omit("it is excluded")
+		s.omit(noteExcluded)
 	case s.saved.GetDeletionTimestamp() != nil:
-		s.omit("it is being deleted")
-	case kind.Group == pool.Group, s.omitIfReplaced():
+		s.omit(noteDeleted)
+	case !s.writes(), kind.Group == pool.Group:
 	case home != "" && home != namespace && home != metav1.NamespaceSystem:
-		if s.omit("it is copied with namespace " + home); !p.selects(home) {
+		if s.omit("it is copied with namespace " + home); !p.isImported(home) {
 			s.cancel("a Helm release has it in namespace %s: import that namespace too", home)
 		}
 	case isKubernetesGroup(kind.Group) && !p.target.serves(kind):
@@ -208,10 +289,11 @@ func (p *importPlanner) omitIfUnwanted(namespace string, s *Step) {
 		s.omit("it has finished, and would run again")
 	case runsToCompletion(s.saved), s.Kind == kindJob && isQueued(s.saved):
 		s.cancel("it may finish in the old cluster: create it again yourself if it should run")
-	case s.Kind == "Endpoints", s.Kind == "EndpointSlice.discovery.k8s.io":
+	case s.Kind == "Endpoints", s.Kind == kindEndpointSlice:
 		checkEndpoints(&planner{live: newState(namespace)}, s)
-	case home == metav1.NamespaceSystem && home != namespace:
-		s.Note = "it is in kube-system"
+	}
+	if home == metav1.NamespaceSystem && home != namespace {
+		s.Note = appendClause(s.Note, "it is in kube-system")
 	}
 }
 
@@ -220,22 +302,26 @@ func (p *importPlanner) convert(s *Step) []*object {
 	p.checkImages(s.saved)
 	p.checkHelmManifest(s)
 	p.convertOwners(s.saved)
+	p.checkPodRanges(s)
+	if isWorkload(s.saved) {
+		warnOfComponentLabel(s)
+		p.convertHostName(s)
+	}
 	switch s.Kind {
 	case kindNamespace:
 		deleteKeys(section(s.saved, "metadata", "labels"), importStateLabel, importBlockLabel)
-		deleteKeys(section(s.saved, "metadata", "annotations"), heldCountKey)
+		deleteKeys(section(s.saved, "metadata", "annotations"), heldCountKey, runningKey)
 	case kindCRD, kindAPIService:
 		delete(s.saved.Object, "status")
-		if home := text(s.saved, "spec", "conversion", "webhook", "clientConfig", "service", "namespace"); home != "" && !p.selects(home) {
-			s.warn("its conversion webhook runs in namespace %s: import and start that namespace too", home)
-		}
 	case kindSecret:
 		if isAccountToken(s.saved) {
 			s.Note = "it gets a new token, which its users outside the cluster need"
 		}
 	case kindJob:
-		if s.Note = "it has finished, and does not run again"; !hasFinished(s.saved) {
-			s.Note = "it stays suspended after the start, because it may finish in the old cluster"
+		if hasFinished(s.saved) {
+			s.Note = appendClause(s.Note, "it has finished, and does not run again")
+		} else {
+			s.Note = appendClause(s.Note, "it stays suspended after the start, because it may finish in the old cluster")
 		}
 	case kindDeployment:
 		checkPaused(nil, s)
@@ -243,14 +329,25 @@ func (p *importPlanner) convert(s *Step) []*object {
 		return p.convertService(s)
 	case kindClaim:
 		return p.convertClaim(s)
-	case kindStatefulSet:
-		return p.classesOfTemplates(s.saved)
+	case kindAddressPool:
+		return p.convertTripodPool(s)
+	case kindPriorityClass:
+		p.convertDefaultPriority(s)
 	case kindVolume:
 		convertVolume(s)
 	case kindStorageClass:
-		deleteKeys(section(s.saved, "metadata", "annotations"), "storageclass.kubernetes.io/is-default-class")
+		deleteKeys(section(s.saved, "metadata", "annotations"), "storageclass.kubernetes.io/is-default-class",
+			"storageclass.beta.kubernetes.io/is-default-class")
 	}
-	return nil
+	return p.classesOfTemplates(s.saved)
+}
+
+// convertDefaultPriority leaves this cluster's default PriorityClass in place, because the API allows only one.
+func (p *importPlanner) convertDefaultPriority(s *Step) {
+	if field(s.saved, "globalDefault") == true && p.defaultPriority != "" && p.defaultPriority != s.Name {
+		delete(s.saved.Object, "globalDefault")
+		s.warn("it is not the default here, so pods without a PriorityClass get %s", p.defaultPriority)
+	}
 }
 
 // convertOwners names an owner in its storage version if other versions need a conversion webhook, which starts later.
@@ -274,9 +371,11 @@ func (s *Step) chooseImportAction(namespace string, held, copied *object) {
 	case s.live != nil && copied != nil && text(copied, "digest") != digest(s.saved):
 		s.planUpdate(namespace)
 	case s.live != nil && (!isUnconfiguredDefaultAccount(s.live) || isUnconfiguredDefaultAccount(s.saved)):
-		s.omit("it exists in this cluster")
-		if differs("data") || differs("subjects") || differs("spec", "versions") || differs("rules") && field(s.saved, "aggregationRule") == nil {
-			s.warn("it differs from the old cluster's: compare the two")
+		s.omit(noteExists)
+		hasMore := !isKubernetesDefault(s.live) && (differs("data") || differs("subjects") || differs("spec", "versions") ||
+			differs("rules") && field(s.saved, "aggregationRule") == nil)
+		if hasMore || copied == nil && differsFrom(s.saved, s.live) {
+			s.warn(warningDiffers)
 		}
 		for key, value := range s.saved.GetLabels() {
 			if s.Kind == kindNamespace && s.live.GetLabels()[key] != value {
@@ -303,10 +402,12 @@ func isUnconfiguredDefaultAccount(o *object) bool {
 func (p *importPlanner) checkImages(o *object) {
 	if refOf(o).Kind == kindNamespace && len(p.Include) == 0 {
 		for _, pod := range p.old.in(o.GetName()).ofKind(kindPod) {
-			p.checkImages(pod)
+			if replacementByImage(pod) == "" {
+				p.checkImages(pod)
+			}
 		}
 	}
-	if ruleFor(o).phase != phaseWorkloads || hasFinished(o) {
+	if !isWorkload(o) || hasFinished(o) {
 		return
 	}
 	walkStrings(field(o, "spec"), func(key, value string) {
@@ -317,38 +418,6 @@ func (p *importPlanner) checkImages(o *object) {
 			p.plan.MissingImages = append(p.plan.MissingImages, name.String())
 		}
 	})
-}
-
-// listLeftOut reports the old distribution's workloads, and the cluster-scoped objects that no namespace needs.
-func (p *importPlanner) listLeftOut() {
-	for _, namespace := range slices.Sorted(maps.Keys(p.old)) {
-		if namespace != "" && !isSystemNamespace(namespace) {
-			continue
-		}
-		for _, o := range p.old[namespace].sortedObjects() {
-			s := &Step{Ref: refOf(o), saved: o}
-			isWorkload := ruleFor(o).phase == phaseWorkloads && !hasFinished(o)
-			switch {
-			case p.planned[idOf(o)], isKubernetesDefault(o), namespace != "" && !isWorkload && !isCustomResource(o) && s.Kind != kindClaim:
-				continue
-			case s.omitIfReplaced():
-				if s.Warning == "" && !isWorkload { // The workload stands for its component.
-					continue
-				}
-			case namespaceReplacement(namespace) != "":
-				s.omit("Tripod has " + namespaceReplacement(namespace) + " built in")
-			case namespace != "":
-				s.cancel("it is in kube-system: install it again, or import it with --namespace kube-system --include")
-			case s.Kind == kindNamespace, len(p.Namespaces) > 0:
-				continue
-			case s.Kind == kindAddressPool:
-				s.omit("the old cluster may still assign its addresses")
-			default:
-				s.omit("no imported namespace refers to it")
-			}
-			p.plan.LeftOut = append(p.plan.LeftOut, s)
-		}
-	}
 }
 
 func isLoadBalancer(service *object) bool {

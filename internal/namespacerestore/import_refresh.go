@@ -82,7 +82,7 @@ func copyRecord(o *object) *object {
 func (s *Step) planUpdate(namespace string) {
 	if s.saved.GetNamespace() == namespace && s.Kind != kindClaim && startStageOf(s.saved) == notHeld {
 		s.Action = Update
-	} else if s.omit("it exists in this cluster"); len(changedFields(s.saved, s.live)) > 0 {
+	} else if s.omit(noteExists); len(changedFields(s.saved, s.live)) > 0 {
 		s.warn("it has changed in the old cluster since it was copied: make the same change here")
 	}
 }

@@ -3,6 +3,8 @@ package namespacerestore
 import (
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -10,31 +12,55 @@ import (
 type ImportPlan struct {
 	// Namespaces also has the cluster-scoped objects, under each namespace that needs them.
 	Namespaces     []*Plan               `json:"namespaces"`
-	LeftOut        []*Step               `json:"leftOut"`
+	LeftOut        []*LeftOutObject      `json:"leftOut"`
 	MissingImages  []string              `json:"missingImages"`
 	StorageClasses []StorageClassMapping `json:"storageClasses"`
 	Volumes        []VolumeCopy          `json:"volumes"`
 	AddressPools   []AddressPool         `json:"addressPools"`
 	DNS            DNSSettings           `json:"dns"`
+
+	// isPartial is true if the options select namespaces.
+	isPartial bool
+	// annotations has those that each Namespace gets when its import is complete.
+	annotations map[string]map[string]string
 }
 
 func newImportPlan() *ImportPlan {
 	return &ImportPlan{
-		Namespaces: []*Plan{}, LeftOut: []*Step{}, MissingImages: []string{},
+		Namespaces: []*Plan{}, LeftOut: []*LeftOutObject{}, MissingImages: []string{}, annotations: map[string]map[string]string{},
 		StorageClasses: []StorageClassMapping{}, Volumes: []VolumeCopy{}, AddressPools: []AddressPool{},
 	}
+}
+
+// Warnings returns the number of objects with a warning. Each DNS setting that is lost counts too, unless the import
+// is only of some namespaces.
+func (p *ImportPlan) Warnings() int {
+	warnings := countWarnings(p.Namespaces)
+	for _, entry := range p.LeftOut {
+		if entry.Warning != "" {
+			warnings++
+		}
+	}
+	if !p.isPartial {
+		warnings += len(p.DNS.Unsupported)
+	}
+	return warnings
+}
+
+// Warnings returns the number of objects with a warning.
+func (p *StartPlan) Warnings() int { return countWarnings(p.Namespaces) }
+
+func countWarnings(plans []*Plan) (warnings int) {
+	for _, plan := range plans {
+		warnings += plan.Warnings()
+	}
+	return warnings
 }
 
 // Print writes the report as text, without the steps that were reported as progress.
 func (p *ImportPlan) Print(w io.Writer) error {
 	printNamespaces(w, p.Namespaces)
-	if len(p.LeftOut) > 0 {
-		fmt.Fprintln(w, "\nLeft out:")
-	}
-	for _, s := range p.LeftOut {
-		s.Print(w, false)
-	}
-	verbatim := func(line string) string { return line }
+	printLeftOut(w, p.LeftOut)
 	printSection(w, "Images that the supply lacks", p.MissingImages, verbatim)
 	printSection(w, "Storage classes", p.StorageClasses, func(m StorageClassMapping) string { return m.Name + " " + m.describe() })
 	printSection(w, "Volume data to copy", p.Volumes, func(v VolumeCopy) string { return v.Claim + " from " + v.Source })
@@ -44,9 +70,59 @@ func (p *ImportPlan) Print(w io.Writer) error {
 	for _, a := range p.AddressPools {
 		printSection(w, "Warnings about the AddressPool "+a.Name, a.Warnings, verbatim)
 	}
-	printSection(w, "CoreDNS's zones become these commands, which you run yourself", p.DNS.Commands, verbatim)
-	printSection(w, "CoreDNS settings without an equivalent", p.DNS.Unsupported, verbatim)
+	printSection(w, "The old DNS settings become these commands, which you run yourself", p.DNS.Commands, verbatim)
+	printSection(w, "DNS settings that these commands do not cover", p.DNS.Unsupported, verbatim)
 	return nil
+}
+
+func verbatim(line string) string { return line }
+
+// printLeftOut names the objects with a warning one by one, and the others under their reason. It only counts the routine
+// ones, of which a cluster has thousands.
+func printLeftOut(w io.Writer, entries []*LeftOutObject) {
+	var warned []string
+	named, routine := map[string][]string{}, map[string]map[string]int{}
+	for _, entry := range entries {
+		name := printable(objectKey{entry.Namespace, entry.Ref}.String())
+		switch {
+		case entry.Warning != "":
+			warned = append(warned, fmt.Sprintf("%-8s %s\n%swarning: %s", entry.Action, name, detailIndent, printable(entry.Warning)))
+		case !entry.Routine:
+			named[entry.Note] = append(named[entry.Note], name)
+		default:
+			if routine[entry.Note] == nil {
+				routine[entry.Note] = map[string]int{}
+			}
+			kind, _, _ := strings.Cut(entry.Kind, ".")
+			if entry.Name == anyName {
+				routine[entry.Note][kind] = 0
+			} else {
+				routine[entry.Note][kind]++
+			}
+		}
+	}
+	if len(warned) > 0 {
+		fmt.Fprintf(w, "\nLeft out with a warning:\n%s\n", strings.Join(warned, "\n"))
+	}
+	for _, note := range slices.Sorted(maps.Keys(named)) {
+		printSection(w, "Left out, because "+printable(note), named[note], verbatim)
+	}
+	printSection(w, "Also left out, and named with -o json", slices.Sorted(maps.Keys(routine)), func(note string) string {
+		return describeCounts(routine[note]) + ": " + note
+	})
+}
+
+// describeCounts takes the number of objects by kind, which is 0 for a kind that was not read.
+func describeCounts(counts map[string]int) string {
+	var parts []string
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		if counts[kind] == 0 {
+			parts = append(parts, "every "+kind)
+		} else {
+			parts = append(parts, fmt.Sprintf("%d %s", counts[kind], kind))
+		}
+	}
+	return strings.Join(parts, ", ")
 }
 
 // Print writes the plan as text, without the steps that were reported as progress.

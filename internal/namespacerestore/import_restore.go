@@ -60,6 +60,7 @@ func (p *Plan) keepImportProgress(live *State) {
 			s.keepField("metadata", "labels", importStateLabel)
 			s.keepField("metadata", "labels", importBlockLabel)
 			s.keepField("metadata", "annotations", heldCountKey)
+			s.keepField("metadata", "annotations", runningKey)
 		case isUnstarted(s.saved) && len(live.ofKind(kindPod)) > 0: // The pods that run here must remain replaceable.
 			s.keepField("metadata", "labels", importBlockLabel)
 		}
@@ -110,13 +111,12 @@ func (c *Cluster) restoreRecords(ctx context.Context, plan *Plan) error {
 		if err != nil {
 			return err
 		}
-		for _, o := range objects {
-			if existing[idOf(o)] != nil {
-				continue
-			}
-			if err := c.writeRecord(ctx, namespace, kind, o); err != nil {
-				return err
-			}
+		missing := slices.DeleteFunc(slices.Clone(objects), func(o *object) bool { return existing[idOf(o)] != nil })
+		err = concurrently(ctx, "restoring the import's records", missing, func(ctx context.Context, o *object) error {
+			return c.writeRecord(ctx, namespace, kind, o)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return c.ensureHoldPolicy(ctx)

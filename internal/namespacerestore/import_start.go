@@ -40,7 +40,7 @@ func startStageOf(o *object) startStage {
 		return stageExtensions
 	case !isKubernetesGroup(group), kind == kindJob, kind == kindService && (isLoadBalancer(o) || field(o, "spec", "externalIPs") != nil):
 		return stageResources
-	case ruleFor(o).phase == phaseWorkloads, kind == kindAutoscaler, kind == "Ingress.networking.k8s.io":
+	case ruleFor(o).phase == phaseWorkloads, kind == kindAutoscaler, kind == kindIngress:
 		return stageWorkloads
 	}
 	return notHeld
@@ -56,6 +56,8 @@ type StartOptions struct {
 	EmptyVolumes bool
 	// NoWait registers webhooks and APIServices before their pods are ready.
 	NoWait bool
+	// SkipFinalImport accepts a namespace that was still running in the old cluster when it was last imported.
+	SkipFinalImport bool
 }
 
 // StartPlan lists the held objects that Start creates.
@@ -65,7 +67,9 @@ type StartPlan struct {
 	options    StartOptions
 	held       []*object // the Namespaces
 	stages     map[startStage][]*Step
-	dependents []*object
+	dependents map[objectKey]*object
+	// outdated has the namespaces that lack their final import.
+	outdated []string
 }
 
 // PlanStart reads the held objects. It does not need the old cluster.
@@ -79,7 +83,7 @@ func (c *Cluster) PlanStart(ctx context.Context, options StartOptions) (*StartPl
 			return nil, fmt.Errorf("namespace %q was not imported: check the name", name)
 		}
 	}
-	plan := &StartPlan{Namespaces: []*Plan{}, options: options, stages: map[startStage][]*Step{}}
+	plan := &StartPlan{Namespaces: []*Plan{}, options: options, stages: map[startStage][]*Step{}, dependents: map[objectKey]*object{}}
 	seen := map[string]Ref{}
 	for _, namespace := range list.Items {
 		selected := len(options.Namespaces) == 0 || slices.Contains(options.Namespaces, namespace.GetName())
@@ -122,13 +126,18 @@ func (c *Cluster) addToStart(ctx context.Context, plan *StartPlan, namespace *ob
 	}
 	isProvider := slices.ContainsFunc(slices.Collect(maps.Values(held)), func(o *object) bool { return len(backends(o)) > 0 })
 	steps := []*Step{}
+	if running := namespace.GetAnnotations()[runningKey]; running != "" && importState(namespace) == stateHeld && !plan.options.SkipFinalImport {
+		s := &Step{Ref: refOf(namespace), Action: Keep}
+		s.warn("%s was running in the old cluster during the last import, so the start refuses this namespace", running)
+		steps, plan.outdated = append(steps, s), append(plan.outdated, fmt.Sprintf("%s (%s)", name, running))
+	}
 	for _, id := range slices.Sorted(maps.Keys(held)) {
 		if _, shared := seen[id]; shared {
 			continue
 		}
 		s, stage := &Step{Ref: refOf(held[id]), Action: Create, saved: held[id]}, startStageOf(held[id])
 		if slices.ContainsFunc(plan.options.Exclude, s.matches) {
-			s.omit("it is excluded")
+			s.omit(noteExcluded)
 		} else if s.Kind == kindJob && !hasFinished(s.saved) {
 			s.Note = "it is suspended: set spec.suspend to false unless it has finished in the old cluster"
 		}
@@ -140,15 +149,27 @@ func (c *Cluster) addToStart(ctx context.Context, plan *StartPlan, namespace *ob
 	copied, err := c.readRecords(ctx, namespace, recordCopied)
 	for _, o := range slices.AppendSeq(slices.Collect(maps.Values(held)), maps.Values(copied)) {
 		if len(o.GetOwnerReferences()) > 0 {
-			plan.dependents = append(plan.dependents, o)
+			plan.dependents[keyOf(o)] = o
 		}
 	}
 	plan.Namespaces, plan.held = append(plan.Namespaces, &Plan{Namespace: name, Steps: steps}), append(plan.held, namespace)
 	return err
 }
 
+// Check returns the reason why Start would refuse the plan. A dry run can still list the held objects.
+func (p *StartPlan) Check() error {
+	if len(p.outdated) == 0 {
+		return nil
+	}
+	return fmt.Errorf("these namespaces were running in the old cluster during their last import, so their later changes are missing: %s: "+
+		"stop them there and repeat `controld import`, or add --skip-final-import to start the earlier copy", strings.Join(p.outdated, ", "))
+}
+
 // Start creates the held objects. After an error, a new plan completes the start.
 func (c *Cluster) Start(ctx context.Context, plan *StartPlan, progress Progress) error {
+	if err := plan.Check(); err != nil {
+		return err
+	}
 	for _, namespace := range plan.held {
 		if err := c.unmountVolumes(ctx, namespace.GetName()); err != nil {
 			return err
@@ -171,21 +192,26 @@ func (c *Cluster) Start(ctx context.Context, plan *StartPlan, progress Progress)
 		if stage != stageResources && stage != stageLast {
 			continue
 		}
-		for _, dependent := range plan.dependents {
+		err := concurrently(ctx, "setting owners", slices.Collect(maps.Values(plan.dependents)), func(ctx context.Context, dependent *object) error {
 			if err := retry.OnError(metadataBackoff, isTemporary, func() error { return c.addOwners(ctx, dependent) }); err != nil {
 				return fmt.Errorf("set the owners of %s: %w", refOf(dependent), err)
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 	}
 	if err := c.completeFieldManagers(ctx, plan.stages[stageResources]); err != nil {
 		return err
 	}
 	for _, namespace := range plan.held {
-		if err := c.setHeldCount(ctx, namespace.GetName(), nil); err != nil {
+		if err := c.annotateNamespace(ctx, namespace.GetName(), map[string]string{heldCountKey: "", runningKey: ""}); err != nil {
 			return err
 		}
 		for _, kind := range []recordType{recordHeld, recordCopied} {
-			if _, err := deleteSelected(ctx, c.core("secrets", metav1.NamespaceSystem), kind.of(namespace)); err != nil {
+			activity := "deleting the records of namespace " + namespace.GetName()
+			if _, err := c.deleteSelected(ctx, activity, c.core("secrets", metav1.NamespaceSystem), kind.of(namespace)); err != nil {
 				return err
 			}
 		}
@@ -199,7 +225,7 @@ func (c *Cluster) Start(ctx context.Context, plan *StartPlan, progress Progress)
 // completeFieldManagers repeats restoreMetadata, because the API ignores the field managers of another API version while
 // the conversion webhook is down.
 func (c *Cluster) completeFieldManagers(ctx context.Context, steps []*Step) error {
-	for _, s := range steps {
+	return concurrently(ctx, "completing field managers", steps, func(ctx context.Context, s *Step) error {
 		err := retry.OnError(metadataBackoff, isTemporary, func() error {
 			live, err := c.lookUp(ctx, s.saved)
 			if err != nil || live == nil || !isUnfinished(live) {
@@ -210,8 +236,8 @@ func (c *Cluster) completeFieldManagers(ctx context.Context, steps []*Step) erro
 		if err != nil && s.Action != Skip {
 			return fmt.Errorf("restore the field managers of %s: %w", s.Ref, err)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // awaitBackends waits for the pods of a webhook or an APIService, without which it would fail requests cluster-wide.

@@ -93,9 +93,25 @@ func classOf(claim *object) string {
 	return cmp.Or(claim.GetAnnotations()[corev1.BetaStorageClassAnnotation], text(claim, "spec", "storageClassName"))
 }
 
-func (p *importPlanner) classesOfTemplates(set *object) (classes []*object) {
-	for _, template := range items(set, "spec", "volumeClaimTemplates") {
-		_, class := p.mapClass(classOf(&object{Object: template}))
+// classesOfTemplates maps the classes of the PVCs that a controller will create for a workload or a custom resource.
+func (p *importPlanner) classesOfTemplates(o *object) (classes []*object) {
+	var names []string
+	for _, template := range items(o, "spec", "volumeClaimTemplates") {
+		names = append(names, classOf(&object{Object: template}))
+	}
+	for _, volume := range items(podOf(o), "spec", "volumes") {
+		names = append(names, classOf(&object{Object: section(&object{Object: volume}, "ephemeral", "volumeClaimTemplate")}))
+	}
+	if !isKubernetesGroup(o.GroupVersionKind().Group) {
+		walkStrings(field(o, "spec"), func(key, name string) {
+			if (key == "storageClassName" || key == "storageClass") && p.old.get("", kindStorageClass, name) != nil {
+				names = append(names, name)
+			}
+		})
+		slices.Sort(names)
+	}
+	for _, name := range names {
+		_, class := p.mapClass(name)
 		classes = append(classes, class...)
 	}
 	return classes
@@ -114,7 +130,6 @@ func (p *importPlanner) convertClaim(s *Step) []*object {
 	}
 	if volume != nil {
 		deleteKeys(spec, "dataSource", "dataSourceRef")
-		p.planned[idOf(volume)] = true
 		annotate(s.saved, dataSourceKey, dataLocation(volume))
 		p.plan.Volumes = append(p.plan.Volumes, VolumeCopy{s.saved.GetNamespace() + "/" + s.Name, dataLocation(volume)})
 	}

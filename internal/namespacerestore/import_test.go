@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -37,9 +38,10 @@ func ignoreProgress(*Step, bool) {}
 
 // importRig has the two fake clusters of testdata/import.yaml.
 type importRig struct {
-	old, target *Cluster
-	api         *fake.FakeDynamicClient
-	options     ImportOptions
+	old     *ImportSource
+	target  *Cluster
+	api     *fake.FakeDynamicClient
+	options ImportOptions
 }
 
 func newImportRig(t *testing.T) *importRig {
@@ -70,7 +72,8 @@ func newImportRig(t *testing.T) *importRig {
 		return &Cluster{Client: api, Groups: groups, Mapper: mapper}, api
 	}
 	r := &importRig{options: ImportOptions{KeepVolumes: []string{"nfs"}, HasImage: func(name string) bool { return name == "docker.io/library/operator:1" }}}
-	r.old, _ = cluster(file.Old)
+	old, _ := cluster(file.Old)
+	r.old = &ImportSource{Cluster: old}
 	r.target, r.api = cluster(file.New)
 	r.api.PrependReactor("create", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
 		o := action.(clienttesting.CreateAction).GetObject().(*object)
@@ -97,7 +100,7 @@ func (r *importRig) start(t *testing.T, options StartOptions) error {
 	return r.target.Start(t.Context(), plan, ignoreProgress)
 }
 
-var forceStart = StartOptions{EmptyVolumes: true, NoWait: true}
+var forceStart = StartOptions{EmptyVolumes: true, NoWait: true, SkipFinalImport: true}
 
 func (r *importRig) createdResources() (resources []string) {
 	for _, action := range r.api.Actions() {
@@ -109,7 +112,7 @@ func (r *importRig) createdResources() (resources []string) {
 }
 
 func (r *importRig) contents(t *testing.T) map[string]*object {
-	all, err := r.target.readForImport(t.Context(), r.target, ImportOptions{})
+	all, _, err := r.target.readForImport(t.Context(), r.target, ImportOptions{})
 	must(t, err)
 	objects := map[string]*object{}
 	for _, state := range all {
@@ -152,7 +155,7 @@ func TestImport_RefusesBeforeItWrites(t *testing.T) {
 		"has no namespace":      func(r *importRig) { r.options.Namespaces = []string{"typo"} },
 		"with --include":        func(r *importRig) { r.options.Namespaces = []string{"kube-system"} },
 		"matches no object":     func(r *importRig) { r.options.Exclude = []string{"secret/typo"} },
-		"leads to this cluster": func(r *importRig) { r.old = r.target },
+		"leads to this cluster": func(r *importRig) { r.old.Cluster = r.target },
 	} {
 		r := newImportRig(t)
 		change(r)
@@ -238,15 +241,15 @@ func TestImport_RepeatCopiesTheFinalState(t *testing.T) {
 		{"operator/service/hook", `{}`, `{}`, "metadata labels edited", "here"},
 	}
 	for _, c := range cases {
-		patch(r.old, c.id, c.first)
+		patch(r.old.Cluster, c.id, c.first)
 	}
 	must(t, r.runImport(t))
 	for _, c := range cases {
-		patch(r.old, c.id, c.final)
+		patch(r.old.Cluster, c.id, c.final)
 	}
 	patch(r.target, "operator/service/hook", `{metadata: {labels: {edited: here}}}`)
 	for _, id := range []string{"shop/service/on-node", "/ingressclass.networking.k8s.io/shop"} {
-		resource, name := client(r.old, id)
+		resource, name := client(r.old.Cluster, id)
 		must(t, resource.Delete(t.Context(), name, metav1.DeleteOptions{}))
 	}
 	plan, err := r.target.PlanImport(t.Context(), r.old, r.options)
@@ -275,7 +278,10 @@ func TestImport_CompletesAfterAFailureAtAnyWrite(t *testing.T) {
 	for failAt, writes := 0, 0; failAt <= writes; failAt++ {
 		r, broken := newImportRig(t), false
 		writes = 0
+		var mu sync.Mutex
 		r.api.PrependReactor("*", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
+			mu.Lock()
+			defer mu.Unlock()
 			if verb := action.GetVerb(); verb != "get" && verb != "list" {
 				writes++
 				broken = broken || writes == failAt
@@ -351,7 +357,7 @@ func TestConvertDNS_ForwardWithSchemeOrExcept(t *testing.T) {
 	o := parseObject(t, source("v1 ConfigMap", "coredns", `data: {Corefile: "a.example { forward . dns://192.0.2.1 }\nb.example { forward . 192.0.2.2 { except x.b.example } }"}`))
 	old.in(metav1.NamespaceSystem).objects[refOf(o)] = o
 	want := "{[controld dns stub set a.example 192.0.2.1] [forward . 192.0.2.2 { except x.b.example } (zone b.example)]}"
-	if got := fmt.Sprint(old.convertDNS()); got != want {
+	if got := fmt.Sprint(old.convertDNS(old.findBuiltInObjects())); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

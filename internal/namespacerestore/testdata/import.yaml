@@ -4,10 +4,12 @@ old:
 - {apiVersion: v1, kind: Namespace, metadata: {name: metallb-system}}
 - {apiVersion: v1, kind: Namespace, metadata: {name: operator}}
 - {apiVersion: v1, kind: Namespace, metadata: {name: shop}}
-- {apiVersion: apps/v1, kind: Deployment, metadata: {name: coredns, namespace: kube-system}}
+- {apiVersion: apps/v1, kind: Deployment, metadata: {name: coredns, namespace: kube-system}, spec: {template: {spec: {containers: [{image: rancher/mirrored-coredns-coredns}]}}}}
 - {apiVersion: apps/v1, kind: Deployment, metadata: {name: traefik, namespace: kube-system}}
-- {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: svclb-traefik, namespace: kube-system}}
-- {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: speaker, namespace: metallb-system}}
+- {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: svclb-traefik, namespace: kube-system}, spec: {template: {spec: {containers: [{image: rancher/klipper-lb}]}}}}
+- {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: speaker, namespace: metallb-system}, spec: {template: {spec: {containers: [{image: metallb/speaker}]}}}}
+- {apiVersion: v1, kind: Secret, metadata: {name: k3s-serving, namespace: kube-system}}
+- {apiVersion: v1, kind: Secret, metadata: {name: sealed-secrets-key, namespace: kube-system}}
 - {apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: traefik, namespace: kube-system}}
 - {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: office, namespace: metallb-system}, spec: {addresses: [192.0.2.100 - 192.0.2.120]}}
 - apiVersion: v1
@@ -97,6 +99,7 @@ new:
 - {apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: kubernetes}, spec: {cidrs: [10.96.0.0/16]}}
 
 otherKinds:
+- {apiVersion: v1, kind: Node}
 - {apiVersion: v1, kind: Pod, metadata: {namespace: any}}
 - {apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {namespace: any}}
 - {apiVersion: network.tripod.dev/v1, kind: AddressPool}

@@ -93,6 +93,7 @@ func (m migration) createOldCluster(t *testing.T) {
 		install -d -o 1234 -g 2345 -m 2755 /var/lib/old-data
 		echo 42 orders >/var/lib/old-data/index.html
 		chown 1234:2345 /var/lib/old-data/index.html; chmod 604 /var/lib/old-data/index.html
+		python3 -c 'import os; os.setxattr("/var/lib/old-data/index.html", "trusted.origin", b"old")'
 		old apply -f /srv/files/site.yaml
 		helm --kubeconfig old.yaml install shop /srv/files/chart --create-namespace
 		old -n shop patch service web --subresource status --type merge -p '{"status":{"loadBalancer":{"ingress":[{"ip":"`+m.address+`"}]}}}'
@@ -157,6 +158,7 @@ func (m migration) checkHold(t *testing.T) {
 	m.host.ExpectFailure(t, "kubectl -n shop create service loadbalancer early --tcp 80", "controld import start")
 	m.run(t, "kubectl -n shop create service clusterip internal --tcp 80 --dry-run=server")
 	m.host.ExpectFailure(t, documented(t, "import start"), "shop/data-db-0")
+	m.host.ExpectFailure(t, documented(t, "import start")+" --empty-volumes", "--skip-final-import")
 }
 
 func (m migration) move(t *testing.T) {
@@ -172,6 +174,8 @@ func (m migration) move(t *testing.T) {
 	m.run(t, documented(t, "import start"))
 	m.awaitData(t)
 	m.expect(t, `cd "$(findmnt -rno TARGET | grep -m1 `+volume+`)"; stat -c %u:%g:%a . index.html`, "1234:2345:2755\n1234:2345:604")
+	m.expect(t, `cd "$(findmnt -rno TARGET | grep -m1 `+volume+`)"
+		python3 -c 'import os; print(os.getxattr("index.html", "trusted.origin").decode())'`, "old")
 	m.expect(t, "kubectl -n shop get secret login -o jsonpath='{.metadata.ownerReferences[*].uid}'", m.run(t, "kubectl -n shop get catalog main -o jsonpath={.metadata.uid}"))
 	m.expect(t, "kubectl -n shop get catalog main -o jsonpath={.status.phase}", "Loaded")
 	m.expect(t, "kubectl -n shop get cronjob report -o jsonpath={.spec.suspend}", "false")

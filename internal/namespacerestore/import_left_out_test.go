@@ -1,0 +1,67 @@
+package namespacerestore
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/sitedns"
+)
+
+// report adds objects to the old cluster, and returns the text of the plan.
+func (r *importRig) report(t *testing.T, sources ...string) string {
+	t.Helper()
+	for _, source := range sources {
+		must(t, r.old.ensure(t.Context(), parseObject(t, source)))
+	}
+	plan, err := r.target.PlanImport(t.Context(), r.old, r.options)
+	must(t, err)
+	var text strings.Builder
+	must(t, plan.Print(&text))
+	return text.String()
+}
+
+func TestPlanImport_GuessesAboutAddOns(t *testing.T) {
+	deployment := func(labels, containers string) string {
+		return `{apiVersion: apps/v1, kind: Deployment, metadata: {name: a, namespace: shop, labels: {` + labels + `}},
+			spec: {template: {spec: {containers: [` + containers + `]}}}}`
+	}
+	for _, c := range []struct {
+		name, source, want string
+		include            []string
+	}{
+		{name: "image", source: deployment("", "{image: shop/blue-flannel}"), want: "skip deployment.apps/a warning: its image"},
+		{name: "image and --include", source: deployment("", "{image: shop/blue-flannel}"), include: []string{"deployment/a"}, want: "hold deployment.apps/a"},
+		{name: "sidecar", source: deployment("", "{image: web}, {image: kube-vip/kube-vip}"), want: "hold deployment.apps/a hold"},
+		{name: "an application's CoreDNS", source: deployment("", "{image: coredns/coredns}"), want: "hold deployment.apps/a hold"},
+		{name: "label", source: deployment("app.kubernetes.io/name: metallb", "{image: lb}"), want: "hold deployment.apps/a warning: its label"},
+	} {
+		r := newImportRig(t)
+		r.options.Namespaces, r.options.Include = []string{"shop"}, c.include
+		words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+		if got := r.report(t, c.source); !strings.Contains(words(got), words(c.want)) {
+			t.Errorf("%s: got %s, want %q in it", c.name, got, c.want)
+		}
+	}
+}
+
+func TestPlanImport_CountsGeneratedObjectsInOneLine(t *testing.T) {
+	var pods []string
+	for i := range 1000 {
+		pods = append(pods, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: db-%d, namespace: shop,
+			ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: db, controller: true}]}}`, i))
+	}
+	without, got := newImportRig(t).report(t), newImportRig(t).report(t, pods...)
+	if strings.Count(got, "\n") != strings.Count(without, "\n")+1 || !strings.Contains(got, "1000 Pod") {
+		t.Errorf("got %s, want one more line, with the number of pods", got)
+	}
+}
+
+func TestImportPlan_UnreadableTripodDNSIsAWarning(t *testing.T) {
+	plan := newImportPlan()
+	plan.DNS.addTripodSettings(sitedns.Settings{}, errors.New("not found"))
+	if plan.Warnings() != 1 || !strings.Contains(plan.DNS.Unsupported[0], "`controld dns`") {
+		t.Errorf("got %d warnings and %q, want one that names the command", plan.Warnings(), plan.DNS)
+	}
+}
