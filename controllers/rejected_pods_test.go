@@ -2,6 +2,8 @@ package controllers
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,7 +57,7 @@ const (
 	maxPodsPerStep = 2 * maxReplicas * maxAttempts
 )
 
-func drawWorkloadHistory(t *rapid.T, kind string) workloadHistory {
+func drawWorkloadHistory(t *rapid.T) workloadHistory {
 	step := rapid.Custom(func(t *rapid.T) workloadStep {
 		return workloadStep{
 			Fate:      rapid.SampledFrom([]podFate{fateRuns, fateRejected, fateEvicted}).Draw(t, "fate"),
@@ -65,7 +67,6 @@ func drawWorkloadHistory(t *rapid.T, kind string) workloadHistory {
 		}
 	})
 	h := workloadHistory{
-		Kind:              kind,
 		Rolling:           rapid.IntRange(0, 3).Draw(t, "strategy") < 3,
 		MaxSurge:          rapid.SampledFrom([]int{1, 0, maxReplicas}).Draw(t, "maxSurge"),
 		Parallel:          rapid.Bool().Draw(t, "parallel"),
@@ -182,16 +183,15 @@ func (h workloadHistory) run(t *testing.T) error {
 
 // The controllers run on a virtual clock, because their delays grow to minutes.
 func TestProperty_RejectedPodsAreReplacedWithBackoff(t *testing.T) {
-	for kind := range workloadKinds {
-		t.Run(kind, func(t *testing.T) {
-			property.Check(t, 10, func(rt *rapid.T) {
-				history := drawWorkloadHistory(rt, kind)
-				var err error
-				synctest.Test(t, func(t *testing.T) { err = history.run(t) })
-				if err != nil {
-					rt.Fatalf("%v in %+v", err, history)
-				}
-			})
-		})
-	}
+	property.Check(t, 10, func(rt *rapid.T) {
+		history := drawWorkloadHistory(rt)
+		for _, kind := range slices.Sorted(maps.Keys(workloadKinds)) {
+			history.Kind = kind
+			var err error
+			synctest.Test(t, func(t *testing.T) { err = history.run(t) })
+			if err != nil {
+				rt.Fatalf("%v in %+v", err, history)
+			}
+		}
+	})
 }
