@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
@@ -308,6 +309,7 @@ func (a *Admin) Call(ctx context.Context, method, path string, in, out any) erro
 // DecodeAnswer reads a JSON answer into out, or the refusal as an error.
 func DecodeAnswer(resp *http.Response, out any) error {
 	const most = 8 << 20
+	limits := inputlimit.Limits{Bytes: most, Depth: inputlimit.Request.Depth, Values: most / 8, NextStep: "check the host that sent it"}
 	b, err := io.ReadAll(io.LimitReader(resp.Body, most+1))
 	if err != nil {
 		return fmt.Errorf("read response: %w", err)
@@ -325,7 +327,7 @@ func DecodeAnswer(resp *http.Response, out any) error {
 	if out == nil {
 		return nil
 	}
-	if err := json.Unmarshal(b, out); err != nil {
+	if err := limits.DecodeJSON(b, out); err != nil {
 		return fmt.Errorf("decode response: %w", err)
 	}
 	return nil

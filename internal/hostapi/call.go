@@ -32,7 +32,7 @@ func Call[Request, Response any](ctx context.Context, target Target, route Route
 	if _, empty := any(result).(None); empty {
 		return result, nil
 	}
-	if err := json.Unmarshal(body, &result); err != nil {
+	if err := jsonLimits(route.MaxResponseBytes).DecodeJSON(body, &result); err != nil {
 		return result, fmt.Errorf("decode response: %w", err)
 	}
 	return result, nil
@@ -74,6 +74,10 @@ func (route Route[Request, Response]) encode(ctx context.Context, request Reques
 		body, err := json.Marshal(request)
 		if err != nil {
 			return nil, err
+		}
+		// The server would close the connection while the client still writes, which hides its answer.
+		if err := jsonLimits(route.MaxRequestBytes).CheckSize(int64(len(body))); err != nil && route.MaxRequestBytes > 0 {
+			return nil, WithStatus(http.StatusBadRequest, err)
 		}
 		r, err := http.NewRequestWithContext(ctx, route.Method, route.Path, bytes.NewReader(body))
 		if err == nil {

@@ -56,7 +56,7 @@ func HandleRaw[Request, Response any](route Route[Request, Response], serve http
 // Decode reads a request. Its error has status 400.
 func (route Route[Request, Response]) Decode(r *http.Request) (request Request, err error) {
 	if hasJSONBody[Request]() {
-		err = json.NewDecoder(http.MaxBytesReader(nil, r.Body, route.MaxRequestBytes)).Decode(&request)
+		err = decodeFirstValue(http.MaxBytesReader(nil, r.Body, route.MaxRequestBytes), route.MaxRequestBytes, &request)
 		if route.OptionalBody && errors.Is(err, io.EOF) {
 			return request, nil
 		}

@@ -22,6 +22,8 @@ var (
 	kubernetesMachinery = []string{"k8s.io/apiserver/...", "k8s.io/kubernetes/...", "go.etcd.io/...", "github.com/hashicorp/raft/..."}
 	everythingOfK8s     = []string{"k8s.io/...", "sigs.k8s.io/..."}
 	nothing             = []string{}
+	// behindHostAPI is what internal/hostapi brings with it, through its input limits.
+	behindHostAPI = []string{"go.yaml.in/yaml/..."}
 )
 
 // utilities may be imported without an entry in rooms by every package that is not isolated.
@@ -92,7 +94,7 @@ var rooms = []room{
 	{pkgs: []string{"scheduling/standalone"}, own: []string{"scheduling", "scheduling/profile"}, never: kubernetesMachinery, why: "it runs a scheduler against an API"},
 	{pkgs: []string{"internal/whatif/simulation"}, own: []string{"internal/power/autoscaling", "internal/fencing", "scheduling/cluster", "scheduling/engine", "scheduling/extender", "scheduling/plugin", "scheduling/profile"}, test: []string{"scheduling/schedtest"}, never: kubernetesMachinery, why: "it runs the scheduler's engine without the scheduler"},
 	{pkgs: []string{"internal/sitedns/..."}, own: []string{"internal/sitedns", "networks"}, never: kubernetesMachinery, why: "it defines settings that peers and nodes share"},
-	{pkgs: []string{"internal/whatif/report"}, only: nothing, why: "it defines the output of a command"},
+	{pkgs: []string{"internal/whatif/report"}, only: behindHostAPI, why: "it defines the output of a command"},
 	{pkgs: []string{"internal/whatif"}, own: []string{"announce/pool", "internal/power/autoscaling", "internal/fencing/...", "internal/power/machine", "internal/whatif/simulation", "internal/whatif/report"}, test: []string{"internal/security/podsecurity", "scheduling/schedtest"}, never: kubernetesMachinery, why: "it evaluates a simulation and does no I/O"},
 	{pkgs: []string{"scheduling"}, own: []string{"internal/whatif/simulation", "scheduling/..."}, never: kubernetesMachinery, why: "the scheduler sees Kubernetes clients only"},
 
@@ -193,11 +195,12 @@ var rooms = []room{
 	{pkgs: []string{"cmd/internal/helptest"}, own: []string{"cmd/internal/cli"}, why: "it checks any command tree"},
 	{pkgs: []string{"cmd/kubectl"}, own: []string{"cmd/internal/kubectlplugin"}, why: "it is Kubernetes' own program with one plugin"},
 	{pkgs: []string{"cmd/internal/inspect", "cmd/internal/kubectlplugin"}, own: []string{"backup", "internal/sitebackup", "cmd/internal/cli", "cmd/internal/inspect", "controlplane/peer", "internal/diagnostics/inspectapi", "internal/whatif/report"}, never: kubernetesMachinery, why: "kubectl needs only the types of the control plane's answers"},
-	{pkgs: []string{"internal/diagnostics/inspectapi"}, own: []string{"controlplane/peer", "internal/whatif/report"}, only: nothing, why: "it has only routes and their types"},
+	{pkgs: []string{"internal/diagnostics/inspectapi"}, own: []string{"controlplane/peer", "internal/whatif/report"}, only: behindHostAPI, why: "it has only routes and their types"},
 	{pkgs: []string{"pack/..."}, own: []string{"internal/bundle/generatedvalues", "internal/bundle/inventory", "internal/bundle/updatebundle", "applications", "pack/...", "supply/apt", "supply/archive", "supply/intake", "supply/oci"}, test: []string{"supply"}, never: kubernetesMachinery, why: "it writes what the supply and applications read, and needs no cluster"},
 	{pkgs: []string{"cmd/tripod-pack"}, own: []string{"internal/bundle/inventory", "internal/bundle/updatebundle", "supply/archive", "cmd/internal/...", "pack", "pack/application"}, test: []string{"supply", "supply/intake", "supply/supplytest", "pack/packtest"}, never: kubernetesMachinery, why: "flags alone"},
 
 	{pkgs: []string{"images/*", "examples/*"}, only: nothing, why: "programs of images need the standard library alone"},
+	{pkgs: []string{"internal/testsupport/testyaml"}, own: []string{"internal/testsupport/testalloc"}, only: nothing, why: "tests only"},
 	{pkgs: []string{"internal/testsupport/docgen"}, only: nothing, why: "it compares and formats text"},
 	{pkgs: []string{"internal/bundle/inventory", "internal/bundle/updatebundle"}, own: []string{"internal/imagearchive", "supply/archive", "supply/oci"}, never: everythingOfK8s, why: "these are file formats that controld and tripod-pack share"},
 	{pkgs: []string{"internal/security/auditpolicy"}, own: []string{"internal/auth/controllerauth", "internal/fencing", "internal/sitebackup"}, why: "it names the users and routes whose requests are routine"},
