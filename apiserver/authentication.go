@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 // anonymous lets a request without credentials see health, as load balancers
@@ -41,13 +44,13 @@ func authenticationFile(s *settings) string {
 // would let them in everywhere.
 func mergeAuthentication(own []byte) ([]byte, error) {
 	var config, rule map[string]any
-	if err := yaml.UnmarshalStrict(own, &config); err != nil {
+	if err := yamlfile.UnmarshalStrict(own, &config); err != nil {
 		return nil, err
 	}
 	if config["kind"] != "AuthenticationConfiguration" {
 		return nil, fmt.Errorf("its kind is %v, not AuthenticationConfiguration", config["kind"])
 	}
-	if err := yaml.Unmarshal([]byte(anonymous), &rule); err != nil {
+	if err := yamlfile.Unmarshal([]byte(anonymous), &rule); err != nil {
 		return nil, err
 	}
 	if config["anonymous"] == nil {
@@ -60,7 +63,7 @@ func mergeAuthentication(own []byte) ([]byte, error) {
 func writeAuthentication(s *settings) (changed bool, err error) {
 	own := []byte(builtinAuthentication)
 	if s.AuthenticationConfig != "" {
-		if own, err = os.ReadFile(s.AuthenticationConfig); err != nil {
+		if own, err = inputlimit.File.ReadFile(s.AuthenticationConfig); err != nil {
 			return false, fmt.Errorf("read authentication configuration: %w", err)
 		}
 	}

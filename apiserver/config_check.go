@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
+	"slices"
 
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 	"k8s.io/component-base/featuregate"
 	kubeoptions "k8s.io/kubernetes/pkg/kubeapiserver/options"
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/configfiles"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 )
@@ -58,11 +59,17 @@ func (o Options) CheckIgnored() error {
 	)
 }
 
+// NamedFiles returns the files and directories that the authorization and admission configurations name.
+func (o Options) NamedFiles() []string {
+	files := configfiles.FindNamedFiles(o.AuthorizationConfig, o.AdmissionConfig)
+	return slices.DeleteFunc(slices.Concat(files.Kubeconfigs, files.PluginConfigs, files.StaticManifestDirs), func(path string) bool { return path == "" })
+}
+
 func checkFile(key, path string, check func(path string, text []byte) error) error {
 	if path == "" {
 		return nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := inputlimit.File.ReadYAMLFile(path)
 	if err == nil {
 		err = check(path, text)
 	}

@@ -13,9 +13,9 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/authorization/authorizer"
 	"k8s.io/apiserver/pkg/storage/value"
-	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 // EffectiveOptions returns the security options that the server runs with. The authentication and authorization
@@ -60,7 +60,7 @@ func (s *Server) enabledAdmissionPlugins() []string {
 func readAuthentication(path string) (config apiserverv1.AuthenticationConfiguration, err error) {
 	data, err := os.ReadFile(path)
 	if err == nil {
-		err = yaml.Unmarshal(data, &config)
+		err = yamlfile.Unmarshal(data, &config)
 	}
 	return config, err
 }

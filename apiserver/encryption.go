@@ -4,12 +4,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
 	"k8s.io/component-base/metrics/legacyregistry"
-	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 // Encryption says what this peer encrypts in the store.
@@ -31,7 +32,7 @@ func (s *Server) Encryption() *Encryption {
 	if path == "" {
 		return nil
 	}
-	b, err := os.ReadFile(path)
+	b, err := inputlimit.File.ReadYAMLFile(path)
 	if err != nil {
 		return &Encryption{Problem: fmt.Errorf("encryption configuration: %w", err)}
 	}
@@ -53,7 +54,7 @@ func (s *Server) Encryption() *Encryption {
 // encryptionRules is one line for each rule of the file.
 func encryptionRules(file []byte) ([]string, error) {
 	var config apiserverv1.EncryptionConfiguration
-	if err := yaml.Unmarshal(file, &config); err != nil || len(config.Resources) == 0 {
+	if err := yamlfile.Unmarshal(file, &config); err != nil || len(config.Resources) == 0 {
 		return nil, errNoEncryptionConfig
 	}
 	var rules []string

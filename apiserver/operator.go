@@ -22,6 +22,8 @@ import (
 	"k8s.io/kubernetes/pkg/api/legacyscheme"
 	"k8s.io/kubernetes/pkg/kubeapiserver/authorizer"
 
+	"github.com/tripod-cluster/tripod/apiserver/internal/configfiles"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 )
 
@@ -162,10 +164,16 @@ func (o Options) validateFiles() error {
 			errs = append(errs, fmt.Errorf("%s: %q is not an absolute path", f.what, f.path))
 			continue
 		}
-		if _, err := os.ReadFile(f.path); err != nil {
+		if err := inputlimit.File.CheckYAMLFile(f.path); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f.what, err))
 		}
 	}
+	if err := errors.Join(errs...); errors.Is(err, inputlimit.ErrExceeded) { // Upstream's loaders have no limits.
+		return err
+	}
+	named := configfiles.FindNamedFiles(o.AuthorizationConfig, o.AdmissionConfig)
+	named.Kubeconfigs = append(named.Kubeconfigs, o.AuthenticationWebhook, o.AuditWebhook)
+	errs = append(errs, named.CheckLimits())
 	if o.EncryptionConfig != "" {
 		errs = append(errs, private(o.EncryptionConfig))
 	}

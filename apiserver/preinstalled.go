@@ -16,6 +16,8 @@ import (
 	"k8s.io/apiserver/pkg/endpoints/request"
 	"k8s.io/apiserver/pkg/endpoints/responsewriter"
 	genericapiserver "k8s.io/apiserver/pkg/server"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // ReplacePolicy reports whether a request to create a CRD may replace the stored CRD of that name.
@@ -58,12 +60,8 @@ func (p *preinstalledCRDs) filter(next http.Handler) http.Handler {
 // convertCreateToUpdate returns the update that replaces a preinstalled CRD, or nil. In that case r can still be served, and its
 // handler reports whatever is wrong with it.
 func (p *preinstalledCRDs) convertCreateToUpdate(r *http.Request, info request.RequestInfo) *http.Request {
-	body, err := io.ReadAll(io.LimitReader(r.Body, p.config.MaxRequestBodyBytes))
-	r.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(body), r.Body), r.Body}
-	if err != nil {
+	body, complete := peekBody(r, p.config.MaxRequestBodyBytes)
+	if !complete {
 		return nil
 	}
 	created, err := decodeCRD(body)
@@ -104,6 +102,9 @@ func (p *preinstalledCRDs) convertCreateToUpdate(r *http.Request, info request.R
 
 // decodeCRD reads JSON as it is, so that the handler still finds unknown fields, and converts protobuf and YAML.
 func decodeCRD(body []byte) (*unstructured.Unstructured, error) {
+	if err := inputlimit.Request.CheckYAML(body); err != nil { // The deserializer tries YAML whatever the content type is.
+		return nil, err
+	}
 	u := &unstructured.Unstructured{}
 	if u.UnmarshalJSON(body) == nil {
 		return u, nil

@@ -129,6 +129,7 @@ func (s *Server) build() error {
 		return fmt.Errorf("client of CRDs: %w", err)
 	}
 	installObservers(s.settings, front, s.generic, &config.ApiExtensions.GenericConfig.Config)
+	limitRequestBodies(front)
 	inside(front, splice.Middleware)
 	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)

@@ -5,16 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/apis/apiserver"
 	"k8s.io/apiserver/pkg/server/options"
+	policyloader "k8s.io/kubernetes/pkg/admission/plugin/policy/manifest/loader"
+	webhookloader "k8s.io/kubernetes/pkg/admission/plugin/webhook/manifest/loader"
 	"k8s.io/pod-security-admission/admission/api/load"
 	"k8s.io/pod-security-admission/admission/api/validation"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
@@ -31,21 +33,50 @@ func CheckAdmission(o *options.AdmissionOptions) error {
 			continue
 		}
 		var config io.Reader
+		var staticManifests string
 		var err error
 		if i := slices.IndexFunc(entries, func(e apiserver.AdmissionPluginConfiguration) bool { return e.Name == name }); i >= 0 {
 			config, err = readPluginConfig(entries[i])
+			staticManifests = readPluginPaths(entries[i]).StaticManifestsDir
 		}
 		if err == nil && (explicit || config != nil) {
 			err = checkPlugin(o.Plugins, name, config)
 		}
-		errs = append(errs, err)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		if err := checkStaticManifests(name, staticManifests); err != nil {
+			errs = append(errs, fmt.Errorf("plugin %s: staticManifestsDir %s: %w", name, staticManifests, err))
+		}
 	}
 	return errors.Join(errs...)
 }
 
+// checkStaticManifests loads the directory as the plugin does when the server starts.
+func checkStaticManifests(plugin, dir string) (err error) {
+	if dir == "" {
+		return nil
+	}
+	if err := checkStaticManifestLimits(dir); err != nil {
+		return err
+	}
+	switch plugin {
+	case "ValidatingAdmissionWebhook":
+		_, err = webhookloader.LoadValidatingManifests(dir)
+	case "MutatingAdmissionWebhook":
+		_, err = webhookloader.LoadMutatingManifests(dir)
+	case "ValidatingAdmissionPolicy":
+		_, err = policyloader.LoadValidatingManifestsFromDirectory(dir)
+	case "MutatingAdmissionPolicy":
+		_, err = policyloader.LoadMutatingManifestsFromDirectory(dir)
+	}
+	return err
+}
+
 // admissionEntries returns the entries of a valid admission configuration, with their paths resolved.
 func admissionEntries(path string) []apiserver.AdmissionPluginConfiguration {
-	text, _ := os.ReadFile(path)
+	text, _ := inputlimit.File.ReadYAMLFile(path)
 	config, err := decode[*apiserver.AdmissionConfiguration](text)
 	if err != nil { // In the legacy format, the file itself configures these plugins.
 		return []apiserver.AdmissionPluginConfiguration{{Name: "ImagePolicyWebhook", Path: path}, {Name: "PodNodeSelector", Path: path}}
@@ -63,7 +94,7 @@ func readPluginConfig(entry apiserver.AdmissionPluginConfiguration) (io.Reader, 
 	if entry.Configuration != nil || entry.Path == "" {
 		return admission.GetAdmissionPluginConfigurationFor(entry)
 	}
-	text, err := os.ReadFile(entry.Path)
+	text, err := inputlimit.File.ReadYAMLFile(entry.Path)
 	return bytes.NewReader(text), err
 }
 

@@ -5,7 +5,6 @@ package configfiles
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
@@ -19,6 +18,8 @@ import (
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 	"k8s.io/apiserver/pkg/util/webhook"
 	"k8s.io/client-go/rest"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 func newScheme() *runtime.Scheme {
@@ -28,6 +29,9 @@ func newScheme() *runtime.Scheme {
 }
 
 func decode[T runtime.Object](text []byte) (config T, _ error) {
+	if err := inputlimit.File.CheckYAML(text); err != nil {
+		return config, err
+	}
 	object, kind, err := serializer.NewCodecFactory(newScheme(), serializer.EnableStrict).UniversalDecoder().Decode(text, nil, nil)
 	if runtime.IsMissingKind(err) || runtime.IsMissingVersion(err) { // These errors quote the whole file with its keys.
 		return config, errors.New("apiVersion or kind is missing: check the spelling and the indentation")
@@ -90,6 +94,9 @@ func CheckAuthorizationWebhooks(_ string, text []byte) error {
 
 // CheckWebhook checks a webhook's kubeconfig file, with the certificates that it names.
 func CheckWebhook(path string, _ []byte) error {
+	if err := checkKubeconfigLimits(path); err != nil {
+		return err
+	}
 	config, err := webhook.LoadKubeconfig(path, nil)
 	if err == nil {
 		_, err = rest.TLSConfigFor(config)
@@ -99,6 +106,9 @@ func CheckWebhook(path string, _ []byte) error {
 
 // CheckAuditPolicy checks an audit Policy.
 func CheckAuditPolicy(_ string, text []byte) error {
+	if err := inputlimit.File.CheckYAML(text); err != nil {
+		return err
+	}
 	_, err := policy.LoadPolicyFromBytes(text)
 	return err
 }
@@ -106,7 +116,7 @@ func CheckAuditPolicy(_ string, text []byte) error {
 // IgnoredInAuditPolicy reports unknown keys, which upstream only logs. A rule with a misspelled condition matches every
 // request.
 func IgnoredInAuditPolicy(path string) error {
-	text, _ := os.ReadFile(path) // An unreadable file prevents the start, and is reported as that.
+	text, _ := inputlimit.File.ReadYAMLFile(path) // An unreadable file prevents the start, and is reported as that.
 	_, _, err := serializer.NewCodecFactory(audit.Scheme, serializer.EnableStrict).UniversalDecoder().Decode(text, nil, &auditapi.Policy{})
 	if runtime.IsStrictDecodingError(err) {
 		return fmt.Errorf("%s: %w", path, err)
