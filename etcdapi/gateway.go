@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // gatewayPrefix is where the JSON form of the API begins.
@@ -26,7 +28,7 @@ const gatewayPrefix = "/v3/"
 // there passes here. The user of a call is that of its Authorization header: a
 // client certificate names nobody here, as with etcd. A stream of requests, as a watch
 // is, may also come over a websocket.
-func newGateway(dial func() net.Conn, log *slog.Logger) (http.Handler, *grpc.ClientConn, error) {
+func newGateway(dial func() net.Conn, limits inputlimit.Limits, log *slog.Logger) (http.Handler, *grpc.ClientConn, error) {
 	conn, err := grpc.NewClient("passthrough:///this-process",
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return dial(), nil }),
@@ -36,10 +38,10 @@ func newGateway(dial func() net.Conn, log *slog.Logger) (http.Handler, *grpc.Cli
 		return nil, nil, fmt.Errorf("connect the JSON gateway: %w", err)
 	}
 	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{
-		Marshaler: &runtime.JSONPb{
+		Marshaler: limitedMarshaler{limits: limits, JSONPb: &runtime.JSONPb{
 			MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
-		},
+		}},
 	}))
 	for _, register := range []func(context.Context, *runtime.ServeMux, *grpc.ClientConn) error{
 		gw.RegisterKVHandler, gw.RegisterWatchHandler, gw.RegisterLeaseHandler, gw.RegisterClusterHandler,
@@ -50,14 +52,19 @@ func newGateway(dial func() net.Conn, log *slog.Logger) (http.Handler, *grpc.Cli
 			return nil, nil, fmt.Errorf("set the JSON gateway up: %w", err)
 		}
 	}
-	return wsproxy.WebsocketProxy(mux, wsproxy.WithRequestMutator(func(_, inner *http.Request) *http.Request {
+	proxy := wsproxy.WebsocketProxy(mux, wsproxy.WithRequestMutator(func(_, inner *http.Request) *http.Request {
 		inner.Method = http.MethodPost // an upgrade is a GET, and what it asks for is not
+		endWebsocketMessages(inner)
 		return inner
-	}), wsproxy.WithMaxRespBodyBufferSize(math.MaxInt32), wsproxy.WithLogger(websocketLog{log})), conn, nil
+	}), wsproxy.WithMaxRespBodyBufferSize(math.MaxInt32), wsproxy.WithLogger(websocketLog{log}))
+	return limitWebsocketMessages(proxy, limits), conn, nil
 }
 
 // websocketLog is where the proxy of websockets says what went wrong with one.
 type websocketLog struct{ log *slog.Logger }
 
-func (l websocketLog) Warnln(what ...any)  { l.Debugln(what...) } // the client's affair, mostly
-func (l websocketLog) Debugln(what ...any) { l.log.Debug("websocket", "message", fmt.Sprint(what...)) }
+// Warnln logs at the debug level, because most of these errors are the client's.
+func (l websocketLog) Warnln(what ...any) { l.log.Debug("websocket", "message", fmt.Sprint(what...)) }
+
+// Debugln logs nothing, because the proxy passes it every message, with its values and passwords.
+func (websocketLog) Debugln(...any) {}

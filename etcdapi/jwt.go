@@ -8,13 +8,13 @@ import (
 	"crypto/rsa"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -82,7 +82,7 @@ func readKey(option string, options map[string]string) ([]byte, error) {
 	if name == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(name)
+	b, err := inputlimit.File.ReadFile(name)
 	if err != nil {
 		return nil, fmt.Errorf("jwt %s: %w: %w", option, err, ErrTokenOptions)
 	}
