@@ -3,23 +3,28 @@ package namespacerestore
 import (
 	"compress/gzip"
 	"encoding/base64"
-	"encoding/json"
 	"io"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/kube/helmrelease"
 )
 
-// maxInflatedBytes bounds a decompressed record of Helm or of an import.
-const maxInflatedBytes = 64 << 20
+// inflatedRecordLimits bound the decompressed record of an import, which holds one object.
+var inflatedRecordLimits = inputlimit.Limits{Bytes: 64 << 20, Depth: 1000, Values: 2_000_000, NextStep: "delete the record"}
 
 func decodeCompressed[T any](compressed io.Reader, into *T) error {
 	inflated, err := gzip.NewReader(compressed)
 	if err != nil {
 		return err
 	}
-	return json.NewDecoder(io.LimitReader(inflated, maxInflatedBytes)).Decode(into)
+	text, err := inflatedRecordLimits.ReadAll(inflated)
+	if err != nil {
+		return err
+	}
+	return inflatedRecordLimits.DecodeJSON(text, into)
 }
 
 func base64Field(o *object, path ...string) io.Reader {
@@ -32,17 +37,20 @@ func (p *importPlanner) checkHelmManifest(s *Step) {
 	if revision == 0 || s.saved.GetLabels()["status"] != "deployed" {
 		return
 	}
-	compressed := base64Field(s.saved, "data", "release")
+	var record io.Reader = strings.NewReader(text(s.saved, "data", "release"))
 	if s.Kind == kindSecret {
-		compressed = base64.NewDecoder(base64.StdEncoding, compressed)
+		record = base64Field(s.saved, "data", "release")
 	}
-	var release struct{ Manifest string }
-	if decodeCompressed(compressed, &release) != nil {
+	var types []metav1.TypeMeta
+	release, err := helmrelease.Decode(record)
+	if err == nil {
+		types, err = release.Types()
+	}
+	if err != nil {
 		s.warn("the record of Helm release %s cannot be decoded: check it with `helm get manifest`", name)
 	}
-	for document := range strings.SplitSeq(release.Manifest, "\n---") {
-		var header metav1.TypeMeta
-		if yaml.Unmarshal([]byte(document), &header) != nil || header.Kind == "" {
+	for _, header := range types {
+		if header.Kind == "" {
 			continue
 		}
 		if kind := header.GroupVersionKind(); isKubernetesGroup(kind.Group) && !strings.HasSuffix(kind.Kind, "List") && !p.target.serves(kind) {

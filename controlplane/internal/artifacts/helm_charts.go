@@ -2,9 +2,7 @@ package artifacts
 
 import (
 	"bytes"
-	"compress/gzip"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,14 +12,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/kube/helmrelease"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-const (
-	helmConfigType      = "application/vnd.cncf.helm.config.v1+json"
-	maxHelmReleaseBytes = 64 << 20 // after decompression
-)
+const helmConfigType = "application/vnd.cncf.helm.config.v1+json"
 
 // addDeployedCharts adds the charts of Helm releases to needs. A release does not record its chart's repository, so every
 // chart with that name and version is needed.
@@ -44,13 +40,8 @@ func addDeployedCharts(ctx context.Context, kube kubernetes.Interface, catalog *
 
 // chartOfRelease returns the NAME:TAG under which Helm pushes a release's chart, or "" for a damaged record.
 func chartOfRelease(record []byte) string {
-	var release struct {
-		Chart struct {
-			Metadata struct{ Name, Version string }
-		}
-	}
-	inflated, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(record)))
-	if err != nil || json.NewDecoder(io.LimitReader(inflated, maxHelmReleaseBytes)).Decode(&release) != nil {
+	release, err := helmrelease.Decode(bytes.NewReader(record))
+	if err != nil {
 		return ""
 	}
 	return release.Chart.Metadata.Name + ":" + strings.ReplaceAll(release.Chart.Metadata.Version, "+", "_")
