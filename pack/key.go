@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"
@@ -53,7 +54,7 @@ func MakeKey(file string) (apt.Key, error) {
 
 // ReadKey reads what MakeKey wrote.
 func ReadKey(file string) (apt.Key, error) {
-	b, err := os.ReadFile(file)
+	b, err := inputlimit.File.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return apt.Key{}, fmt.Errorf("%w: create a key with `tripod-pack key FILE`", err)
 	}
@@ -70,7 +71,7 @@ func ReadKey(file string) (apt.Key, error) {
 
 // WritePublic writes the keyring that verifies what key signs.
 func WritePublic(key apt.Key, file string) error {
-	if old, _ := os.ReadFile(file); isSecretKeyFile(archive.Bytes(old)) {
+	if old, _ := inputlimit.File.ReadFile(file); isSecretKeyFile(archive.Bytes(old)) {
 		return fmt.Errorf("%s is a secret key, which is never overwritten: name another file", file)
 	}
 	public, err := key.Public()

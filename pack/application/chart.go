@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -28,6 +27,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
@@ -155,6 +155,9 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 		return out, err
 	}
 	maps.DeleteFunc(files, func(name, _ string) bool { return strings.HasSuffix(name, "NOTES.txt") })
+	if err := checkRenderedLimits(files); err != nil {
+		return out, err
+	}
 	hooks, manifests, err := releaseutil.SortManifests(files, nil, releaseutil.InstallOrder)
 	if err != nil {
 		return out, err
@@ -190,7 +193,7 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 func (r Recipe) loadValues() (map[string]any, error) {
 	all := map[string]any{}
 	for _, file := range r.Values {
-		text, err := os.ReadFile(file)
+		text, err := inputlimit.File.ReadFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("--values: %w", err)
 		}
@@ -216,6 +219,9 @@ func (r Recipe) loadValues() (map[string]any, error) {
 
 // loadChart reads a chart and the subcharts that values enable.
 func (r Recipe) loadChart(source string, values map[string]any) (*chart.Chart, error) {
+	if err := checkChartLimits(source); err != nil {
+		return nil, err
+	}
 	c, err := loader.Load(source)
 	if err != nil {
 		return nil, err

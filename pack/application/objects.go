@@ -20,6 +20,7 @@ import (
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
@@ -112,7 +113,7 @@ func (r Recipe) readSource(ctx context.Context) (sourceContents, error) {
 	case fi.IsDir():
 		return r.nonChartContents(r.readDirectory(dir))
 	}
-	text, err := os.ReadFile(r.Source)
+	text, err := inputlimit.Manifests.ReadFile(r.Source)
 	if err != nil {
 		return sourceContents{}, errors.Unwrap(err)
 	}
@@ -132,7 +133,7 @@ func (r Recipe) appendManifestFile(all []object, name string, text []byte) ([]ob
 }
 
 func buildKustomization(dir string) ([]object, error) {
-	resources, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
+	resources, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(limitedFileSystem{filesys.MakeFsOnDisk()}, dir)
 	if err != nil {
 		return nil, err
 	}
