@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
@@ -59,6 +60,9 @@ a new ID, and needs --take-over. Its retention then also deletes earlier sets.`,
 			key, err := enroll.ReadRecoveryKey(c.InOrStdin(), keyFile)
 			if err != nil {
 				return err
+			}
+			if key, err = seal.ExtractRecoveryKeys(key); err != nil {
+				return fmt.Errorf("--recovery-key %s: %w", keyFile, err)
 			}
 			if err := hostapi.Do(c.Context(), admin, sitebackup.InitRoute, sitebackup.InitRequest{RecoveryKey: sitebackup.Secret(key), TakeOver: takeOver}); err != nil {
 				return err

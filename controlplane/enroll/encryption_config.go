@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 const (
@@ -62,13 +63,13 @@ func markIfDrill(drill bool, path string, config []byte) (setting string, conten
 // resetEncryptionConfig removes the keys and the setting that a test restore has written, and names keys that it keeps.
 func resetEncryptionConfig(c peer.Config, configPath string, out io.Writer) error {
 	path := encryptionConfigPath(c)
-	settings, _ := os.ReadFile(configPath) // The file is optional.
+	settings, _ := inputlimit.File.ReadFile(configPath) // The file is optional.
 	if line := []byte("encryptionConfig: " + path + " " + drillComment); bytes.Contains(settings, line) {
 		if err := atomicfile.Replace(configPath, bytes.NewReader(bytes.Replace(settings, line, []byte(`#encryptionConfig: ""`), 1))); err != nil {
 			return err
 		}
 	}
-	switch keys, err := os.ReadFile(path); {
+	switch keys, err := inputlimit.File.ReadFile(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case bytes.HasPrefix(keys, []byte(drillComment)):
 		_, _ = fmt.Fprintf(out, "removing %s, which the test restore wrote\n", path)

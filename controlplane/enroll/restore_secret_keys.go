@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
@@ -62,7 +62,7 @@ func (o *RestoreOptions) loadKeys(ctx context.Context, s *store.Store, r restore
 	}
 	path := encryptionConfigPath(o.Config)
 	if o.Config.EncryptionConfig != "" || len(snapshot.Encryption) > 0 && (!running || o.Alone) {
-		if keys.activeConfig, err = os.ReadFile(path); errors.Is(err, fs.ErrNotExist) && len(snapshot.Encryption) > 0 {
+		if keys.activeConfig, err = inputlimit.File.ReadYAMLFile(path); errors.Is(err, fs.ErrNotExist) && len(snapshot.Encryption) > 0 {
 			keys.activeConfig, err = snapshot.Encryption, nil
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -162,7 +163,8 @@ func ReadRecoveryKey(in io.Reader, file string) (string, error) {
 		defer f.Close()
 		in = f
 	}
-	b, err := io.ReadAll(io.LimitReader(in, 1<<20))
+	limits := inputlimit.Limits{Bytes: 1 << 20, NextStep: "name the file that holds the key"}
+	b, err := limits.ReadAll(in)
 	if err != nil {
 		return "", fmt.Errorf("read the recovery key: %w", err)
 	}
@@ -183,7 +185,7 @@ func writeSecretFile(path string, b []byte) error {
 // setConfigKey sets a key that has no value yet in the configuration file. It replaces the commented-out example if
 // there is one.
 func setConfigKey(path, key, value string) error {
-	b, err := os.ReadFile(path)
+	b, err := inputlimit.File.ReadYAMLFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read configuration: %w", err)
 	}

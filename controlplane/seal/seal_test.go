@@ -133,6 +133,10 @@ func TestParseRecoveryKey_AcceptedFormats(t *testing.T) {
 		"quoted":            `"` + secret + `"`,
 		"several keys":      another + "\n" + secret + "\n",
 		"trailing comment":  secret + " # in the safe",
+		"note below":        secret + "\n\nCluster in hall A\n",
+		"note beside":       secret + " (hall A)",
+		"notes around":      "Recovery key:\n  " + wrapped + "\nKeep it safe.\n",
+		"keys with notes":   another + " old\n" + secret + "- new\n",
 	} {
 		id, err := ParseRecoveryKey(text)
 		if err != nil {
@@ -148,6 +152,7 @@ func TestParseRecoveryKey_AcceptedFormats(t *testing.T) {
 		"the public half": {c.Recovery[0], "the public half"},
 		"one letter less": {secret[:len(secret)-1], "mistyped"},
 		"one more":        {secret + "Q", "mistyped"},
+		"cut, and a note": {secret[:len(secret)-1] + "\nCluster in hall A", "mistyped"},
 		"a comment":       {"# " + secret, "no recovery key found"},
 	} {
 		_, err := ParseRecoveryKey(bad.text)
@@ -156,5 +161,13 @@ func TestParseRecoveryKey_AcceptedFormats(t *testing.T) {
 		} else if strings.Contains(err.Error(), secret[20:30]) {
 			t.Errorf("%s: the error contains the key: %v", name, err)
 		}
+	}
+}
+
+func TestExtractRecoveryKeys_DropsOtherText(t *testing.T) {
+	_, secret := newTestContents(t)
+	got, err := ExtractRecoveryKeys(strings.ToLower(secret) + "\n" + strings.Repeat("A long note. ", 1000))
+	if err != nil || got != secret+"\n" {
+		t.Errorf("got %d bytes and %v, want only the key", len(got), err)
 	}
 }
