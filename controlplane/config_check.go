@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/startcheck"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/sandbox"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
@@ -27,13 +27,14 @@ import (
 // CheckConfig reports why controld would not start with cfg, which was read from path, and what it would ignore. It sets
 // the feature gates of the process, so only a command may call it.
 func CheckConfig(cfg peer.Config, path string) error {
+	unit := serviceSandbox(cfg, path)
 	return errors.Join(checkAsService(cfg, path, clusterversion.LoadCopy(cfg.StateDir), checkStart), checkIgnored(cfg, path),
-		startcheck.OutputPaths(cfg, serviceSandbox(cfg)), startcheck.Ports(cfg))
+		startcheck.CredentialFiles(cfg, unit), startcheck.OutputPaths(cfg, unit), startcheck.Ports(cfg))
 }
 
-// serviceSandbox returns no restrictions for a configuration that the packaged unit cannot run.
-func serviceSandbox(cfg peer.Config) sandbox.Unit {
-	if cfg.StateDir != peer.DefaultStateDir {
+// serviceSandbox returns no restrictions for a configuration that is not meant for the packaged unit.
+func serviceSandbox(cfg peer.Config, path string) sandbox.Unit {
+	if cfg.StateDir != peer.DefaultStateDir && path != peer.DefaultConfigPath {
 		return nil
 	}
 	return sandbox.Load("controld.service")
@@ -100,14 +101,14 @@ func checkAsService(cfg peer.Config, path string, minor kubeversion.Minor, check
 	if err := apiOptions(cfg).ApplyFeatureGates(minor); err != nil {
 		return err
 	}
-	if cfg.StateDir != peer.DefaultStateDir { // The packaged unit cannot run this configuration.
-		return check(cfg)
-	}
-	if err := startcheck.InputFiles(cfg, serviceSandbox(cfg)); err != nil {
+	if err := startcheck.InputFiles(cfg, serviceSandbox(cfg, path), apiOptions(cfg).NamedFiles()...); err != nil {
 		return err
 	}
+	if cfg.StateDir != peer.DefaultStateDir { // Another directory may belong to another user.
+		return check(cfg)
+	}
 	return peer.WithOwnershipHint(startcheck.AsUser("controld", func() error {
-		if _, err := os.ReadFile(path); path == peer.DefaultConfigPath && errors.Is(err, fs.ErrPermission) {
+		if _, err := inputlimit.File.ReadFile(path); path == peer.DefaultConfigPath && errors.Is(err, fs.ErrPermission) {
 			return err
 		}
 		return sandbox.ExplainUnreachable(check(cfg), cfg.StateDir, filepath.Dir(peer.DefaultConfigPath))
@@ -149,7 +150,7 @@ func checkSettings(cfg peer.Config) error {
 func checkIgnored(cfg peer.Config, path string) error {
 	var err error
 	for _, caFile := range []string{cfg.SnapshotS3.CAFile, cfg.BackupS3.CAFile} {
-		bundle, _ := os.ReadFile(caFile) // The upload reports an unreadable file.
+		bundle, _ := inputlimit.File.ReadFile(caFile) // The upload reports an unreadable file.
 		if _, invalid := textfile.PEMBlocks(bundle); invalid != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", caFile, invalid))
 		}

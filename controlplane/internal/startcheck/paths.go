@@ -10,10 +10,21 @@ import (
 	"github.com/tripod-cluster/tripod/internal/host/sandbox"
 )
 
-// InputFiles rejects configuration files that the service cannot see.
-func InputFiles(cfg peer.Config, unit sandbox.Unit) (err error) {
-	for _, path := range []string{cfg.EncryptionConfig, cfg.AuthenticationConfig, cfg.AuthenticationWebhook, cfg.AuthorizationConfig,
-		cfg.AdmissionConfig, cfg.AuditPolicy, cfg.AuditWebhook, cfg.SchedulerConfig} {
+// InputFiles rejects configuration files that the service cannot see. named has the paths that these files name.
+func InputFiles(cfg peer.Config, unit sandbox.Unit, named ...string) error {
+	return errors.Join(checkVisible(unit, named...), checkVisible(unit, cfg.EncryptionConfig, cfg.AuthenticationConfig, cfg.AuthenticationWebhook,
+		cfg.AuthorizationConfig, cfg.AdmissionConfig, cfg.AuditPolicy, cfg.AuditWebhook, cfg.SchedulerConfig))
+}
+
+// CredentialFiles rejects credentials of a destination that the service cannot see. They do not prevent its start.
+func CredentialFiles(cfg peer.Config, unit sandbox.Unit) error {
+	return checkVisible(unit,
+		cfg.SnapshotS3.CAFile, cfg.SnapshotS3.AccessKeyFile, cfg.SnapshotS3.SecretKeyFile, cfg.SnapshotSSH.KeyFile,
+		cfg.BackupS3.CAFile, cfg.BackupS3.AccessKeyFile, cfg.BackupS3.SecretKeyFile, cfg.BackupSSH.KeyFile)
+}
+
+func checkVisible(unit sandbox.Unit, paths ...string) (err error) {
+	for _, path := range paths {
 		if path != "" && unit.Hides(path) {
 			err = errors.Join(err, fmt.Errorf("the sandbox of controld.service hides %s: move the file to /etc/controld", path))
 		}
@@ -24,7 +35,23 @@ func InputFiles(cfg peer.Config, unit sandbox.Unit) (err error) {
 // OutputPaths rejects paths at which the service cannot keep its data.
 func OutputPaths(cfg peer.Config, unit sandbox.Unit) error {
 	return errors.Join(checkDirectory("stateDir", cfg.StateDir), checkDirectory("snapshotDirectory", cfg.SnapshotDirectory),
-		checkWritable("snapshotDirectory", cfg.SnapshotDirectory, unit), checkWritable("auditLog", cfg.AuditLog, unit))
+		checkWritable("snapshotDirectory", cfg.SnapshotDirectory, unit), checkWritable("auditLog", cfg.AuditLog, unit),
+		checkCustomStateDir(cfg, unit), checkBackupDirectory(cfg, unit))
+}
+
+func checkCustomStateDir(cfg peer.Config, unit sandbox.Unit) error {
+	if cfg.StateDir == peer.DefaultStateDir { // The unit names it.
+		return nil
+	}
+	return checkWritable("stateDir", cfg.StateDir, unit)
+}
+
+// checkBackupDirectory skips the peers that do not have the directory, whose units may differ.
+func checkBackupDirectory(cfg peer.Config, unit sandbox.Unit) error {
+	if id, err := peer.ReadIdentity(cfg.StateDir); err != nil || id.Name != cfg.BackupDirectory.Peer {
+		return nil
+	}
+	return checkWritable("backupDirectory.path", cfg.BackupDirectory.Path, unit)
 }
 
 func checkDirectory(key, path string) error {
