@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/tripod-cluster/tripod/applications/internal/manifest"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
@@ -159,7 +160,7 @@ func (e entry) readManifests(warn func(string)) ([]byte, error) {
 		if size > maxManifestSize {
 			return nil, fmt.Errorf("the manifests are larger than %d MiB", maxManifestSize>>20)
 		}
-		text, err := os.ReadFile(name)
+		text, err := inputlimit.Manifests.ReadFile(name)
 		if err != nil {
 			return nil, explainPermissionError(err)
 		}

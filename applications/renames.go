@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // possibleRename is the fileMetadataHash that an entry had if some ignored files were manifests. file is one of them.
@@ -85,7 +87,7 @@ func (e entry) checkIgnoredFilesHaveNoPrunedObjects(stored, next []byte) error {
 		if size += fi.Size(); size > maxManifestSize {
 			return fmt.Errorf("ignored files such as %s may be renamed manifests, and have more than %d MiB together: move them elsewhere", name, maxManifestSize>>20)
 		}
-		text, _ := os.ReadFile(name) // A file that controld cannot read was no manifest.
+		text, _ := inputlimit.Manifests.ReadFile(name) // A file that controld cannot read was no manifest.
 		if refsIn(text).Intersection(pruned).Len() > 0 {
 			return fmt.Errorf("%s has an ignored name, so its objects would be pruned: rename it to keep them, or remove it", name)
 		}

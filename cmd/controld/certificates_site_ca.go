@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -84,7 +85,7 @@ func holdsOtherThanCSR(path string) bool {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return false
 	}
-	content, err := os.ReadFile(path)
+	content, err := inputlimit.File.ReadFile(path)
 	return err != nil || !bytes.HasPrefix(content, []byte("-----BEGIN CERTIFICATE REQUEST-----"))
 }
 

@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
 
@@ -33,11 +34,8 @@ func connectToOldCluster(path, contextName string) (*namespacerestore.ImportSour
 }
 
 func oldClusterConfig(path, contextName string) (*rest.Config, error) {
-	file, err := clientcmd.LoadFromFile(path)
+	file, err := kubeconfigfile.Load(path)
 	if err != nil {
-		return nil, err
-	}
-	if err := clientcmd.ResolveLocalPaths(file); err != nil {
 		return nil, err
 	}
 	contextName, err = chooseContext(file, contextName)

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 func kubeconfigCommand(f *flags) *cobra.Command {
@@ -140,7 +141,7 @@ func renewKubeconfig(c *cobra.Command, p *kubeconfig.Peer, path string, confirme
 
 // adminKubeconfigWarning returns an error if the admin kubeconfig, which a timer should renew, expires within 30 days.
 func adminKubeconfigWarning(now time.Time) error {
-	b, err := os.ReadFile(peer.AdminKubeconfig)
+	b, err := inputlimit.File.ReadFile(peer.AdminKubeconfig)
 	if err != nil {
 		return nil //nolint:nilerr // the operator removed the file, or this user cannot read it
 	}

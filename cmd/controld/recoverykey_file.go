@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
@@ -47,7 +48,7 @@ func openRecoveryKeyFile(path string) (recoveryKeyFile, error) {
 }
 
 func readRecoveryPublicKey(path string, mode fs.FileMode) (string, error) {
-	text, err := os.ReadFile(path)
+	text, err := inputlimit.File.ReadFile(path)
 	if err != nil {
 		return "", err
 	}

@@ -9,13 +9,13 @@ import (
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
 
@@ -90,7 +90,7 @@ func connectAsAdmin() (*namespacerestore.Cluster, error) {
 }
 
 func adminRESTConfig() (*rest.Config, error) {
-	config, err := clientcmd.BuildConfigFromFlags("", adminKubeconfigPath)
+	config, err := kubeconfigfile.RESTConfig(adminKubeconfigPath)
 	if err != nil {
 		return nil, fmt.Errorf("read the admin kubeconfig: %w: run this as root on a peer", err)
 	}

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -151,7 +151,7 @@ func (p *Peer) RenewUserFile(path string, now time.Time, confirmed bool) (Renewa
 }
 
 func (p *Peer) renewFile(path string, now time.Time, policy renewalPolicy) (Renewal, error) {
-	old, err := os.ReadFile(path)
+	old, err := inputlimit.File.ReadYAMLFile(path)
 	if err != nil {
 		return Renewal{}, fmt.Errorf("read kubeconfig: %w", err)
 	}

@@ -17,9 +17,8 @@ import (
 	"strconv"
 	"time"
 
-	"sigs.k8s.io/yaml"
-
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -90,7 +89,7 @@ type config struct {
 
 func parse(file []byte) (config, error) {
 	var c config
-	if err := yaml.Unmarshal(file, &c); err != nil {
+	if err := yamlfile.Unmarshal(file, &c); err != nil {
 		return c, errors.New("it is not a kubeconfig") // the parser's error could contain key material
 	}
 	return c, nil

@@ -14,6 +14,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
@@ -135,10 +137,28 @@ type Duration time.Duration
 func (d *Duration) UnmarshalJSON(b []byte) error {
 	v, err := time.ParseDuration(string(bytes.Trim(b, `"`)))
 	if err != nil {
-		return fmt.Errorf("%s is not a duration (write 40s or 5m)", b)
+		return invalidDurationError(b)
 	}
 	*d = Duration(v)
 	return nil
+}
+
+// invalidDurationError is a JSON value that is not a duration.
+type invalidDurationError string
+
+var daysOrWeeks = regexp.MustCompile(`^"([0-9]{1,5}(?:\.[0-9]+)?) ?(d|days?|w|weeks?)"$`)
+
+func (e invalidDurationError) Error() string {
+	match := daysOrWeeks.FindStringSubmatch(strings.ToLower(string(e)))
+	if match == nil {
+		return string(e) + " is not a duration (write 40s, 5m or 24h)"
+	}
+	count, _ := strconv.ParseFloat(match[1], 64) // The pattern admits only numbers.
+	hours := 24 * count
+	if match[2][0] == 'w' {
+		hours *= 7
+	}
+	return fmt.Sprintf("%s is not a duration, because the largest unit is h: write %.7gh", string(e), hours)
 }
 
 // MarshalJSON writes a quoted duration.
@@ -165,11 +185,11 @@ func Default() Config {
 // empty one. Unknown keys and values out of range are errors that name the key.
 func LoadConfig(path string) (Config, error) {
 	c := Default()
-	b, err := os.ReadFile(path)
+	b, err := inputlimit.File.ReadYAMLFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return c, fmt.Errorf("read configuration: %w", err)
 	}
-	if err := yaml.UnmarshalStrict(b, &c); err != nil {
+	if err := yamlfile.UnmarshalStrict(b, &c); err != nil {
 		return c, fmt.Errorf("%s: %w", path, yamlfile.WithWhitespaceHint(explainDecodeError(b, err), b))
 	}
 	if err := checkDuplicateKeys(b, reflect.TypeFor[Config]()); err != nil {
@@ -184,11 +204,14 @@ func LoadConfig(path string) (Config, error) {
 // explainDecodeError restates an error of the decoder in the file's terms.
 func explainDecodeError(file []byte, err error) error {
 	var wrongType *json.UnmarshalTypeError
-	if document, syntaxErr := yaml.YAMLToJSON(file); syntaxErr == nil && errors.As(err, &wrongType) {
+	if document, syntaxErr := yamlfile.ToJSON(file); syntaxErr == nil && errors.As(err, &wrongType) {
 		forms := yamlfile.Descriptions{Scalars: map[reflect.Type]string{reflect.TypeFor[Size](): "a size such as 100Gi"}}
 		if plain := yamlfile.CheckTypes(document, reflect.TypeFor[Config](), forms); plain != nil {
 			return plain
 		}
+	}
+	if invalid, ok := errors.AsType[invalidDurationError](err); ok {
+		return fmt.Errorf("%s%w", atFault(file, err), invalid)
 	}
 	return fmt.Errorf("%s%w", atFault(file, err), err)
 }
@@ -196,10 +219,11 @@ func explainDecodeError(file []byte, err error) error {
 // atFault names the key whose value has caused err, where that does not.
 func atFault(file []byte, err error) string {
 	var keys map[string]any
-	_ = yaml.Unmarshal(file, &keys) // else no single key is at fault
-	for _, key := range slices.Sorted(maps.Keys(keys)) {
+	_ = yamlfile.Unmarshal(file, &keys) // else no single key is at fault
+	const maxKeys = 1000                // Config has far fewer, and each costs a decoder.
+	for _, key := range slices.Sorted(maps.Keys(keys))[:min(len(keys), maxKeys)] {
 		alone, _ := yaml.Marshal(map[string]any{key: keys[key]}) // it was read from YAML
-		if its := yaml.UnmarshalStrict(alone, &Config{}); its != nil && its.Error() == err.Error() && !strings.Contains(err.Error(), key) {
+		if its := yamlfile.UnmarshalStrict(alone, &Config{}); its != nil && its.Error() == err.Error() && !strings.Contains(err.Error(), key) {
 			return key + ": "
 		}
 	}

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"strings"
 
-	"sigs.k8s.io/yaml"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 // checkDuplicateKeys rejects a file that sets a field of t twice. Field names are case-insensitive, as in the first
 // release, so logLevel and loglevel are the same key. Map keys are case-sensitive.
 func checkDuplicateKeys(file []byte, t reflect.Type) error {
-	b, err := yaml.YAMLToJSON(file)
+	b, err := yamlfile.ToJSON(file)
 	if err != nil {
 		return err
 	}

@@ -3,10 +3,10 @@ package upgrade
 import (
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
@@ -24,7 +24,7 @@ func (k *Coordinator) checkBackupsUnused() error {
 	if keys := slices.Sorted(maps.Keys(restores)); len(keys) > 0 { // This comes first, because a restore needs the configuration.
 		return fmt.Errorf("PVC %s has yet to be restored: finish the restores in `controld backup status`, or delete their PVCs", restores[keys[0]].Key())
 	}
-	if config, _ := os.ReadFile(k.ConfigFile); backupKey.Match(config) { // The file is optional.
+	if config, _ := inputlimit.File.ReadFile(k.ConfigFile); backupKey.Match(config) { // The file is optional.
 		return fmt.Errorf(`would not start: on every peer, remove the keys that start with "backup" from %s`, k.ConfigFile)
 	}
 	return nil

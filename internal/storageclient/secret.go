@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
@@ -18,7 +19,7 @@ func ReadSecret(what, path string) (string, error) {
 	if fi.Mode().Perm()&0o007 != 0 {
 		return "", fmt.Errorf("%s: %s is world-readable: chmod o= it", what, path)
 	}
-	b, err := os.ReadFile(path)
+	b, err := inputlimit.File.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", what, err)
 	}

@@ -10,6 +10,8 @@ import (
 
 	cdiapi "tags.cncf.io/container-device-interface/pkg/cdi"
 	specs "tags.cncf.io/container-device-interface/specs-go"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // device is the definition of one CDI device.
@@ -53,7 +55,7 @@ func loadSpecs(dirs []string) specSet {
 
 // loadFile adds the devices of one spec file. Their edits are validated only when a container uses them.
 func (s specSet) loadFile(path string) error {
-	content, err := os.ReadFile(path)
+	content, err := inputlimit.File.ReadYAMLFile(path)
 	if err != nil {
 		return err
 	}

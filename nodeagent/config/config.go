@@ -14,7 +14,6 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -27,6 +26,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
@@ -202,7 +202,7 @@ func Default() Config {
 // Load reads path over the defaults and checks it. A missing file is the
 // defaults only where optional says so.
 func Load(path string, optional bool) (Config, error) {
-	b, err := os.ReadFile(path)
+	b, err := inputlimit.File.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) && optional {
 		c := Default()
 		c.Dir = filepath.Dir(path)
@@ -227,6 +227,9 @@ var valueForms = yamlfile.Descriptions{
 // Parse reads YAML over the defaults and checks it.
 func Parse(b []byte) (Config, error) {
 	c := Default()
+	if err := inputlimit.File.CheckYAML(b); err != nil {
+		return Config{}, err
+	}
 	j, err := yaml.YAMLToJSONStrict(b) // refuses a key given twice
 	if err != nil {
 		return Config{}, err

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/imagearchive"
 )
 
@@ -89,9 +90,11 @@ func readImageNames(path string) ([]imagearchive.Name, error) {
 		return nil, err
 	}
 	var names []imagearchive.Name
+	seen := map[imagearchive.Name]bool{}
 	for _, image := range images {
 		for _, name := range image.Names {
-			if !slices.Contains(names, name) {
+			if !seen[name] {
+				seen[name] = true
 				names = append(names, name)
 			}
 		}
@@ -101,6 +104,7 @@ func readImageNames(path string) ([]imagearchive.Name, error) {
 
 // readIndexFiles reads a tar stream to its end and returns the files that list its images.
 func readIndexFiles(r io.Reader) (map[string][]byte, error) {
+	indexLimits := inputlimit.Limits{Bytes: maxIndexSize, NextStep: "split the archive"}
 	files := map[string][]byte{}
 	entries := tar.NewReader(r)
 	for first := true; ; first = false {
@@ -118,7 +122,7 @@ func readIndexFiles(r io.Reader) (map[string][]byte, error) {
 		if name != imagearchive.OCIIndex && name != imagearchive.DockerManifest {
 			continue
 		}
-		if files[name], err = io.ReadAll(io.LimitReader(entries, maxIndexSize)); err != nil {
+		if files[name], err = indexLimits.ReadAll(entries); err != nil {
 			return nil, fmt.Errorf("read %s of the archive: %w", name, err)
 		}
 	}

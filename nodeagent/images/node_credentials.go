@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
 )
 
@@ -23,7 +24,7 @@ func serviceAccountRefName(name string) string { return "serviceaccount:" + name
 // fileCredentials returns the credentials for an image from the node's Docker configuration file. The file is read on
 // every pull, so edits apply immediately.
 func (p *Puller) fileCredentials(image string) ([]credential, error) {
-	b, err := os.ReadFile(p.Logins)
+	b, err := inputlimit.File.ReadFile(p.Logins)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	config "k8s.io/kubelet/config/v1"
-	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
@@ -28,12 +28,12 @@ func Load(path, bin string) ([]*Provider, error) {
 	}
 	var out []*Provider
 	for _, file := range ConfigFiles(path) {
-		text, err := os.ReadFile(file)
+		text, err := inputlimit.File.ReadFile(file)
 		if err != nil {
 			return nil, err
 		}
 		var c config.CredentialProviderConfig
-		if err := yaml.UnmarshalStrict(text, &c); err != nil {
+		if err := yamlfile.UnmarshalStrict(text, &c); err != nil {
 			return nil, fmt.Errorf("%s: %w", file, yamlfile.WithWhitespaceHint(err, text))
 		}
 		if c.Kind != "CredentialProviderConfig" {

@@ -12,6 +12,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // maxFileSize is the largest manifest that is read. It equals the API server's limit for one object.
@@ -106,7 +108,7 @@ func (d *Dir) parseManifestFile(name string, fi fs.FileInfo) ([]*v1.Pod, error) 
 	case fi.Size() > maxFileSize:
 		return nil, fmt.Errorf("file is larger than %d MiB", maxFileSize>>20)
 	}
-	text, err := os.ReadFile(filepath.Join(d.Path, name))
+	text, err := inputlimit.File.ReadFile(filepath.Join(d.Path, name))
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 	kjson "sigs.k8s.io/json"
 	kyaml "sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/internal/kube/staticpod"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
@@ -36,6 +37,9 @@ var systemPriorities = map[string]int32{"system-cluster-critical": 2_000_000_000
 
 // Parse reads the pods of a YAML or JSON manifest for a node, with the API server's defaulting and validation.
 func Parse(text []byte, file, node string) ([]*v1.Pod, error) {
+	if err := inputlimit.File.CheckYAML(text); err != nil {
+		return nil, err
+	}
 	var out []*v1.Pod
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	documents.SetStrict(true) // Reject duplicate keys.

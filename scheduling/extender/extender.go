@@ -22,6 +22,7 @@ import (
 	configv1 "k8s.io/kube-scheduler/config/v1"
 	extenderv1 "k8s.io/kube-scheduler/extender/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
 
@@ -156,7 +157,13 @@ func (x *Extender) ask(ctx context.Context, verb string, question, answer any) e
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("extender %s returned %s", url, resp.Status)
 	}
-	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
+	// An answer can repeat all nodes of the question.
+	limits := inputlimit.Limits{Bytes: 16<<20 + 2*len(body), Depth: 200, Values: 500_000 + len(body)/2, NextStep: "check the extender"}
+	text, err := limits.ReadAll(resp.Body)
+	if err != nil {
+		return fmt.Errorf("read the response of extender %s: %w", url, err)
+	}
+	if err := limits.DecodeJSON(text, answer); err != nil {
 		return fmt.Errorf("decode the response of extender %s: %w", url, err)
 	}
 	return nil

@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	configv1 "k8s.io/kube-scheduler/config/v1"
-	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/extender"
@@ -46,7 +45,7 @@ func Default() *Config {
 
 // LoadFile reads a file, see Load.
 func LoadFile(path string) (*Config, error) {
-	b, err := os.ReadFile(path)
+	b, err := inputlimit.File.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read scheduler configuration: %w", err)
 	}
@@ -61,7 +60,7 @@ func LoadFile(path string) (*Config, error) {
 // field or plugin that is wrong.
 func Load(b []byte) (*Config, error) {
 	var c configv1.KubeSchedulerConfiguration
-	if err := yaml.UnmarshalStrict(b, &c); err != nil {
+	if err := yamlfile.UnmarshalStrict(b, &c); err != nil {
 		return nil, fmt.Errorf("decode: %w", yamlfile.WithWhitespaceHint(err, b))
 	}
 	if c.APIVersion != configv1.SchemeGroupVersion.String() || c.Kind != "KubeSchedulerConfiguration" {

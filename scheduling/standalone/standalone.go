@@ -22,10 +22,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
 	"github.com/tripod-cluster/tripod/scheduling"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 )
@@ -56,11 +57,19 @@ const (
 	clientBurst    = 2000
 )
 
+// loadKubeconfig uses the pod's ServiceAccount if path is empty.
+func loadKubeconfig(path string) (*rest.Config, error) {
+	if path == "" {
+		return rest.InClusterConfig()
+	}
+	return kubeconfigfile.RESTConfig(path)
+}
+
 // Run places pods until ctx ends, while it holds the Lease. It returns an error
 // when it has lost that: the process ends then, and is started again.
 func Run(ctx context.Context, o Options) error {
 	src := &o.Profiles.Source
-	conf, err := clientcmd.BuildConfigFromFlags("", o.Kubeconfig)
+	conf, err := loadKubeconfig(o.Kubeconfig)
 	if err != nil {
 		return fmt.Errorf("read kubeconfig %s: %w", o.Kubeconfig, err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"
@@ -72,7 +73,7 @@ func (d *Batch) Trust(paths ...string) {
 			}
 		}
 		for _, file := range files {
-			b, err := os.ReadFile(file)
+			b, err := inputlimit.File.ReadFile(file)
 			if err == nil && len(b) > 0 {
 				err = d.Keys.Add(b)
 			}

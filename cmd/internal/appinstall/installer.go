@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -53,7 +54,7 @@ const installedMarker = "# Put here by `controld applications install`, and repl
 // checkInstalledByPackage fails for a file without installedMarker, so that an operator's own file is never replaced or
 // removed.
 func checkInstalledByPackage(file string) error {
-	b, err := os.ReadFile(file)
+	b, err := inputlimit.Manifests.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -66,7 +67,7 @@ func checkInstalledByPackage(file string) error {
 // Install adds the archives in dir/images to the supply, copies dir/manifests.yaml to i.File, and waits until
 // the manifests are applied.
 func (i Installer) Install(ctx context.Context, dir string) error {
-	text, err := os.ReadFile(filepath.Join(dir, "manifests.yaml"))
+	text, err := inputlimit.Manifests.ReadFile(filepath.Join(dir, "manifests.yaml"))
 	if err != nil {
 		return err
 	}

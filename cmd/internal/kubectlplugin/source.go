@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 
@@ -16,7 +18,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/inspectapi"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
@@ -54,12 +58,31 @@ func (s apiSource) Report(ctx context.Context) ([]byte, error) {
 }
 
 func (s apiSource) DefaultNamespace() (string, error) {
+	if err := s.checkLimits(); err != nil {
+		return "", err
+	}
 	namespace, _, err := s.kubeconfig.Namespace()
 	return namespace, err
 }
 
+// checkLimits refuses a kubeconfig that is past the input limits. It leaves all other errors to client-go.
+func (s apiSource) checkLimits() error {
+	for _, path := range s.kubeconfig.ConfigAccess().GetLoadingPrecedence() {
+		if info, err := os.Stat(path); err != nil || info.Mode().Type() == fs.ModeNamedPipe { // A pipe can be read only once.
+			continue
+		}
+		if _, err := kubeconfigfile.Load(path); errors.Is(err, inputlimit.ErrExceeded) {
+			return fmt.Errorf("load the kubeconfig: %w", err)
+		}
+	}
+	return nil
+}
+
 // Send implements hostapi.Target.
 func (s apiSource) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
+	if err := s.checkLimits(); err != nil {
+		return nil, err
+	}
 	config, err := s.kubeconfig.ClientConfig()
 	if err != nil {
 		return nil, fmt.Errorf("load the kubeconfig: %w", err)

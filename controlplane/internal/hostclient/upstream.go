@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -21,6 +21,6 @@ func GetText(ctx context.Context, peer hostapi.Target, path string) (string, err
 		return "", err
 	}
 	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
+	text, err := inputlimit.Limits{Bytes: 256 << 20, NextStep: "check that peer"}.ReadAll(response.Body)
 	return string(text), err
 }

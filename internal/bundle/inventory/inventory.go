@@ -5,17 +5,17 @@
 package inventory
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
@@ -56,16 +56,21 @@ type Item struct {
 // New returns an empty inventory in the current format.
 func New() Inventory { return Inventory{Kind: fileKind, Version: formatVersion, Items: []Item{}} }
 
+var fileLimits = inputlimit.Limits{Bytes: 64 << 20, Depth: 100, Values: 4_000_000, NextStep: "check that this is the right file"}
+
 // Read reads an inventory file, and returns the items that an update may rely on: those that are complete and not
 // expiring.
 func Read(file string) (Inventory, error) {
-	f, err := os.Open(file)
+	text, err := fileLimits.ReadFile(file)
 	if err != nil {
 		return Inventory{}, fmt.Errorf("read the inventory: %w: %s", err, exportHint)
 	}
-	defer f.Close()
+	text = textfile.Normalize(text)
+	if err := fileLimits.CheckJSON(text); err != nil {
+		return Inventory{}, fmt.Errorf("read the inventory %s: %w: %s", file, err, exportHint)
+	}
 	var v Inventory
-	decoder := json.NewDecoder(transform.NewReader(f, unicode.BOMOverride(transform.Nop)))
+	decoder := json.NewDecoder(bytes.NewReader(text))
 	err = decoder.Decode(&v)
 	switch {
 	case v.Kind == fileKind && v.Version > formatVersion:

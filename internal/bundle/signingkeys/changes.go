@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
@@ -65,7 +66,7 @@ func (s Store) add(file string, scope supply.KeyScope, undoRevocation bool) ([]K
 // readPublicKeys reads a file that the operator named. It fails if the file has no key, or a private one.
 func readPublicKeys(file string, scope supply.KeyScope) ([]Key, error) {
 	var keys []Key
-	content, err := os.ReadFile(file)
+	content, err := inputlimit.File.ReadFile(file)
 	if err == nil {
 		keys, err = parseKeys(file, scope, splitArmor(content)...)
 	}

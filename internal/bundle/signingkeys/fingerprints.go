@@ -2,9 +2,9 @@ package signingkeys
 
 import (
 	"crypto/sha256"
-	"os"
 	"sync"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
@@ -34,7 +34,7 @@ var parsedFiles sync.Map
 
 // readFingerprints is a keyReader whose keys have only a fingerprint.
 func readFingerprints(file string, scope supply.KeyScope) (keys []Key, err error) {
-	content, err := os.ReadFile(file)
+	content, err := inputlimit.File.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
@@ -152,7 +153,7 @@ func keyFiles(path string) (files []string) {
 // readKeys reads an installed key file. Only its first armored block counts, as in every release, so that an upgrade
 // trusts no further key. If there are more blocks, it returns an error together with the keys.
 func readKeys(file string, scope supply.KeyScope) ([]Key, error) {
-	content, err := os.ReadFile(file)
+	content, err := inputlimit.File.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}

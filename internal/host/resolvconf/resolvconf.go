@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // ResolvedStub is the address of systemd-resolved's stub resolver.
@@ -37,13 +39,13 @@ func Host(override string) Files {
 
 // Read returns the configuration. A missing file counts as an empty one.
 func (f Files) Read() (Config, error) {
-	text, err := os.ReadFile(f.Main)
+	text, err := inputlimit.File.ReadFile(f.Main)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return Config{}, fmt.Errorf("resolver configuration of the host: %w", err)
 	}
 	config := parse(f.Main, string(text))
 	if slices.Contains(config.Servers, ResolvedStub) {
-		if text, err := os.ReadFile(f.Resolved); err == nil {
+		if text, err := inputlimit.File.ReadFile(f.Resolved); err == nil {
 			config = parse(f.Resolved, string(text))
 			config.BehindResolved = true
 		}

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // Edits holds a function for each key whose value may change. Nested keys are joined by dots. A function is applied to
@@ -19,7 +19,7 @@ type Edits map[string]func(value string) string
 
 // EditFile changes values in a YAML or JSON file. It keeps the comments, layout, owner and mode. A missing file is skipped.
 func EditFile(path string, edits Edits) (changed bool, err error) {
-	text, err := os.ReadFile(path)
+	text, err := inputlimit.File.ReadYAMLFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}

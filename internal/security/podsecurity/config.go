@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -15,7 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
 	podsecurityv1 "k8s.io/pod-security-admission/admission/api/v1"
-	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 // Plugin is the name of the admission plugin.
@@ -46,7 +47,7 @@ func Read(path string) (c Config, err error) {
 		return c, err
 	}
 	if plugin := c.plugin(); plugin.Configuration != nil {
-		err = yaml.UnmarshalStrict(plugin.Configuration.Raw, &c.PodSecurity)
+		err = yamlfile.UnmarshalStrict(plugin.Configuration.Raw, &c.PodSecurity)
 	} else if plugin.Path != "" {
 		err = readYAML(plugin.Path, &c.PodSecurity)
 	}
@@ -104,9 +105,9 @@ func readAdmission(path string) (c apiserverv1.AdmissionConfiguration, err error
 }
 
 func readYAML(path string, into any) error {
-	b, err := os.ReadFile(path)
+	b, err := inputlimit.File.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	return yaml.UnmarshalStrict(b, into)
+	return yamlfile.UnmarshalStrict(b, into)
 }

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
@@ -30,6 +31,9 @@ type Catalog struct {
 var ErrCorrupt = errors.New("the file is corrupt")
 
 const maxDocumentBytes = 64 << 20
+
+// documentLimits apply before a document is authenticated. A set has about 40 keys and values for each volume.
+var documentLimits = inputlimit.Limits{Bytes: maxDocumentBytes, Depth: 200, Values: 4_000_000}
 
 // namePattern matches the names of sets, repositories and snapshots. Each is one element of a path.
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9-]{0,127}$`)
@@ -84,7 +88,7 @@ func (c Catalog) write(ctx context.Context, name string, content []byte) error {
 
 func readJSON[T any](ctx context.Context, c Catalog, name string) (value T, err error) {
 	content, err := c.read(ctx, name)
-	if err == nil && json.Unmarshal(content, &value) != nil {
+	if err == nil && documentLimits.DecodeJSON(content, &value) != nil {
 		err = fmt.Errorf("read %s: %w", name, ErrCorrupt)
 	}
 	return value, err

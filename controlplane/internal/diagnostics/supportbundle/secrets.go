@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"os"
 	"slices"
 	"strings"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // scannedResources have secret values or public names. They are named as in the store's keys.
@@ -80,12 +80,12 @@ func addConfiguredCredentials(redactor *redact.Redactor, cfg peer.Config) {
 		cfg.SnapshotS3.AccessKeyFile, cfg.SnapshotS3.SecretKeyFile, cfg.SnapshotSSH.KeyFile,
 		cfg.BackupS3.AccessKeyFile, cfg.BackupS3.SecretKeyFile, cfg.BackupSSH.KeyFile,
 	} {
-		if content, err := os.ReadFile(path); err == nil {
+		if content, err := inputlimit.File.ReadFile(path); err == nil {
 			redactor.Add(string(content))
 		}
 	}
 	for _, path := range []string{cfg.EncryptionConfig, cfg.AuditWebhook, cfg.AuthenticationWebhook} {
-		if content, err := os.ReadFile(path); err == nil {
+		if content, err := inputlimit.File.ReadFile(path); err == nil {
 			redactor.AddEmbedded(string(content))
 		}
 	}

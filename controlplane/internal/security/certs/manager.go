@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"sync/atomic"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/peerapi"
@@ -131,7 +131,7 @@ func (m *Manager) encryptionConfigIfLoaded() []byte {
 	if m.EncryptionConfig == "" {
 		return nil
 	}
-	b, err := os.ReadFile(m.EncryptionConfig)
+	b, err := inputlimit.File.ReadFile(m.EncryptionConfig)
 	if err != nil {
 		return nil // `controld status` reports this error
 	}

@@ -10,6 +10,7 @@ import (
 	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -73,7 +74,7 @@ func keysOfRules(rules ...apiserverv1.ResourceConfiguration) (all []operatorKey)
 }
 
 func parseOperatorConfig(file []byte) (config apiserverv1.EncryptionConfiguration, err error) {
-	if yaml.Unmarshal(file, &config) != nil { // The parser's error could quote a key.
+	if yamlfile.Unmarshal(file, &config) != nil { // The parser's error could quote a key.
 		err = errors.New("the encryption configuration cannot be parsed")
 	}
 	return config, err

@@ -3,10 +3,10 @@ package encryption
 import (
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // Status reports the keys and the stored values in this peer's replica of the store.
@@ -44,7 +44,7 @@ func (m *Manager) Status() peer.SecretEncryption {
 
 // missingOperatorKey describes the first key that values use and the operator's configuration lacks, or returns "".
 func (m *Manager) missingOperatorKey(valuesByKey map[string]int) string {
-	file, readErr := os.ReadFile(m.OperatorConfig)
+	file, readErr := inputlimit.File.ReadFile(m.OperatorConfig)
 	config, err := parseOperatorConfig(file)
 	if err != nil || readErr != nil && m.OperatorConfig != "" {
 		return "" // The API server keeps the previous configuration, and reports the file.

@@ -3,7 +3,6 @@ package snapshotkeys
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -23,7 +23,7 @@ func Decrypter(ctx context.Context, cfg peer.Config, document []byte, recovery a
 	// A missing source of keys matters only if a value needs it, and decrypting that value then fails.
 	dir := pki.Dir(filepath.Join(cfg.StateDir, "pki"))
 	local, _ := seal.OpenLocalCopy(dir)
-	configured, _ := os.ReadFile(cfg.EncryptionConfig)
+	configured, _ := inputlimit.File.ReadFile(cfg.EncryptionConfig)
 	var sealed seal.Contents
 	if recovery != nil {
 		sealed, _ = seal.Open(document, recovery)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"filippo.io/age"
@@ -15,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/clusterversion"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -34,7 +34,7 @@ func Verify(ctx context.Context, cfg peer.Config, path string, skipHash bool, re
 		return document, decrypt
 	}}
 	if cfg.EncryptionConfig != "" {
-		config, err := os.ReadFile(cfg.EncryptionConfig)
+		config, err := inputlimit.File.ReadFile(cfg.EncryptionConfig)
 		if err == nil {
 			checks.Decrypt, err = newValueDecrypter(ctx, config)
 		}

@@ -2,10 +2,9 @@ package service
 
 import (
 	"fmt"
-	"os"
 
-	"sigs.k8s.io/yaml"
-
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded/internal/fencing/fencingagent"
 )
@@ -53,8 +52,8 @@ func controldPorts(path string) []uint16 {
 		APIPort  uint16 `json:"apiPort"`
 		PeerPort uint16 `json:"peerPort"`
 	}{defaultAPIPort, defaultPeerPort}
-	if data, err := os.ReadFile(path); err == nil {
-		_ = yaml.Unmarshal(data, &file) // controld reports an invalid file.
+	if data, err := inputlimit.File.ReadFile(path); err == nil {
+		_ = yamlfile.Unmarshal(data, &file) // controld reports an invalid file.
 	}
 	return []uint16{defaultAPIPort, defaultPeerPort, file.APIPort, file.PeerPort}
 }
