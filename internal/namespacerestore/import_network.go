@@ -10,9 +10,9 @@ import (
 
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 const (
@@ -112,7 +112,7 @@ func (p *importPlanner) convertPools() error {
 				Advertisements []bgpAttributes `json:"bgp-advertisements"`
 			} `json:"address-pools"`
 		}
-		if err := yaml.Unmarshal([]byte(text(o, "data", "config")), &config); err != nil {
+		if err := yamlfile.Unmarshal([]byte(text(o, "data", "config")), &config); err != nil {
 			return fmt.Errorf("parse MetalLB's pools in the old cluster's %s: %w", keyOf(o), err)
 		}
 		for _, old := range config.Pools {
