@@ -22,6 +22,7 @@ func TestBootstrapRBAC_GrantsNodesTheirRoutes(t *testing.T) {
 	slices.Sort(got)
 	const want = `tripod:image-puller [get head] [/v2/*]
 tripod:node-backup [get head post delete] [/tripod/v1/backup/repositories/*]
+tripod:node-backup [post] [/tripod/v1/backup/barrier]
 tripod:node-feed [get] [/tripod/v1/nodes]
 tripod:node-fencing [post] [/tripod/v1/fencing/lease]
 tripod:node-fencing [post] [/tripod/v1/fencing/suspects]

@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks/filesystem"
 	"github.com/tripod-cluster/tripod/disks/loop"
 	"github.com/tripod-cluster/tripod/internal/disks/backuppool"
+	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 var _ backuppool.Pool = (*Pool)(nil)
@@ -126,7 +127,7 @@ func (c *backupCopy) Take(ctx context.Context) error {
 	defer c.setReserved(0) // The file system counts the written blocks.
 	return readData(ctx, c.source, c.free, func(b []byte, offset int64) error {
 		if c.wanted.Err() != nil {
-			return errors.New("a pod started to use the volume while it was copied: repeat the backup")
+			return fmt.Errorf("a pod started to use the volume while it was copied: %w", sitebackup.ErrDisturbed)
 		}
 		_, err := c.file.WriteAt(b, offset)
 		return err

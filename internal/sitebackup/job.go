@@ -1,12 +1,19 @@
 package sitebackup
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // A node sends a JobEvent every EventInterval. The leader gives up a job after EventTimeout without one.
 const (
 	EventInterval = time.Second
 	EventTimeout  = time.Minute
 )
+
+// ErrDisturbed marks the failure of a capture during which a pod started, stopped or moved. The leader repeats such a job
+// a few times. The text is the advice that ends the message.
+var ErrDisturbed = errors.New("repeat the backup")
 
 // Job is work for a node. It lasts as long as the request that carries it. Either Backup or Restore is set.
 type Job struct {
@@ -17,12 +24,16 @@ type Job struct {
 	Restore *RestoreJob `json:"restore,omitempty"`
 }
 
-// BackupJob backs up volumes that pods use together.
+// BackupJob backs up volumes that pods use together. With a Barrier, it may have no volumes and only run hooks.
 type BackupJob struct {
 	Set           string         `json:"set"`
 	PodUIDs       []string       `json:"podUIDs,omitempty"`
 	Volumes       []BackupVolume `json:"volumes"`
 	FreezeTimeout time.Duration  `json:"freezeTimeoutNanoseconds"`
+	// Barrier is the job's token for BarrierRoute. It is set if the pods' hooks also cover the volumes of other jobs.
+	Barrier string `json:"barrier,omitempty"`
+	// SkipHooks is set if another job on the same node runs the hooks.
+	SkipHooks bool `json:"skipHooks,omitempty"`
 }
 
 // BackupVolume is one volume of a BackupJob.
@@ -34,6 +45,8 @@ type BackupVolume struct {
 	// Init is set if the node must create the repository.
 	Init   bool   `json:"init,omitempty"`
 	Parent string `json:"parent,omitempty"`
+	// ClaimDeleted means that no pod uses the volume, even if it names a PVC of the same name.
+	ClaimDeleted bool `json:"claimDeleted,omitempty"`
 }
 
 // RestoreJob fills a new volume.
@@ -52,6 +65,8 @@ type JobEvent struct {
 	// Full and Damaged say that Error was caused by a full destination or a damaged repository.
 	Full    bool `json:"full,omitempty"`
 	Damaged bool `json:"damaged,omitempty"`
+	// Disturbed says that Error was caused by ErrDisturbed.
+	Disturbed bool `json:"disturbed,omitempty"`
 	// Results has the order of BackupJob.Volumes. It is empty if Error is set.
 	Results []VolumeResult `json:"results,omitempty"`
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +18,8 @@ import (
 type group struct {
 	volumes []*volume
 	freezer *freeze.Process // nil if no volume is in use
+	// hookGuard thaws the mounted file systems that freezer does not have, in case a hook froze them. It may be nil.
+	hookGuard *freeze.Process
 }
 
 // Capture captures all volumes at one instant, or none. A file system that BeforeFreeze froze stays frozen for the post
@@ -49,6 +52,9 @@ func (d *Driver) capture(ctx context.Context, g *group, req sitebackup.CaptureRe
 		}
 	}
 	if req.BeforeFreeze != nil {
+		if err := d.startHookGuard(ctx, g, roots); err != nil {
+			return c, err
+		}
 		if err := req.BeforeFreeze(ctx); err != nil {
 			return c, err
 		}
@@ -74,6 +80,9 @@ func (d *Driver) capture(ctx context.Context, g *group, req sitebackup.CaptureRe
 	}
 	if req.AfterThaw != nil && !live {
 		req.AfterThaw()
+		if err := g.closeHookGuard(); err != nil { // It would keep the pods from unmounting their volumes during the upload.
+			return c, err
+		}
 	}
 	err = inParallel(g.volumes, func(v *volume) error { return v.openView(ctx) })
 	for _, v := range g.volumes {
@@ -125,9 +134,31 @@ func freezeTargets(inUse []*volume) (roots []*blockdev.Root, pausePods bool) {
 	return roots, pausePods
 }
 
-func (g *group) release(ctx context.Context) (err error) {
+// startHookGuard starts a freeze process that freezes nothing. Like any other, it thaws its file systems when noded dies.
+func (d *Driver) startHookGuard(ctx context.Context, g *group, guarded []*blockdev.Root) (err error) {
+	var roots []*blockdev.Root
+	for _, v := range g.volumes {
+		if v.root != nil && !slices.Contains(guarded, v.root) {
+			roots = append(roots, v.root)
+		}
+	}
+	if len(roots) > 0 {
+		g.hookGuard, err = freeze.Start(ctx, d.dir, roots, d.systemdScope, d.log)
+	}
+	return err
+}
+
+func (g *group) closeHookGuard() error {
+	if g.hookGuard == nil {
+		return nil
+	}
+	return g.hookGuard.Close()
+}
+
+func (g *group) release(ctx context.Context) error {
+	err := g.closeHookGuard()
 	if g.freezer != nil {
-		err = g.freezer.Close()
+		err = errors.Join(err, g.freezer.Close())
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()

@@ -202,6 +202,25 @@ func TestCapture_AcceptsFileSystemFrozenByHook(t *testing.T) {
 	}
 }
 
+// A live volume stands for those that the capture does not freeze itself, such as LVM's. Release closes the input of the
+// freeze process, as the death of noded does.
+func TestCapture_ThawsWhatOnlyAHookFroze(t *testing.T) {
+	f, req := newFixture(t, "ext4"), request("v")
+	var mounted unix.Stat_t
+	check(t, unix.Stat(f.createAndUse("v", "ext4"), &mounted))
+	root, err := blockdev.OpenRoot(mounted.Dev)
+	check(t, err)
+	defer root.Close()
+	req.Volumes[0].Live = true
+	req.BeforeFreeze = func(context.Context) error { return root.Freeze() }
+	c, err := f.Capture(t.Context(), req)
+	check(t, err)
+	check(t, c.Release(t.Context()))
+	if frozen, err := root.Thaw(); frozen || err != nil {
+		t.Errorf("got frozen=%t and %v, want a thawed file system", frozen, err)
+	}
+}
+
 func TestCapture_CopiesOnlyBlocksInUse(t *testing.T) {
 	f, req := newFixture(t, "ext4"), request("v")
 	path, content := f.createAndUse("v", "ext4"), strings.Repeat("data", mib/2+1)

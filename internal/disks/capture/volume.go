@@ -87,7 +87,8 @@ func (v *volume) openRoot() error {
 	}
 	busy, err := blockdev.HeldExclusively(v.source.Device.Name())
 	if busy {
-		return fmt.Errorf("%s is in use but not mounted on the host, so it cannot be frozen: repeat the backup when its pod has started or ended", v.source.Device.Name())
+		return fmt.Errorf("%s is in use but not mounted on the host, so it cannot be frozen: %w when its pod has started or ended",
+			v.source.Device.Name(), sitebackup.ErrDisturbed)
 	}
 	return err
 }
@@ -126,7 +127,8 @@ func (v *volume) take(ctx context.Context) error {
 	}
 	after, err := blockdev.FlushAndCountWrites(ctx, v.source.Device)
 	if err == nil && after != before {
-		return fmt.Errorf("%s was written to while it was copied: stop what uses it outside its pods and repeat the backup, or use a pool on xfs or thin LVM", v.source.Device.Name())
+		return fmt.Errorf("%s was written to while it was copied: stop what uses it outside its pods and %w, or use a pool on xfs or thin LVM",
+			v.source.Device.Name(), sitebackup.ErrDisturbed)
 	}
 	return err
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/disks/blockdev"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 // ErrTimeout means that the freeze ended before the work was done.
@@ -153,7 +154,7 @@ func (p *Process) During(ctx context.Context, pods []string, timeout time.Durati
 		return err
 	}
 	if slices.ContainsFunc(cgroups, cgroup.thawed) {
-		return errors.New("a container started or resumed while its volumes were captured: repeat the backup")
+		return fmt.Errorf("a container started or resumed while its volumes were captured: %w", sitebackup.ErrDisturbed)
 	}
 	return advance()
 }

@@ -50,6 +50,9 @@ func sharedMetaOf(meta metav1.ObjectMeta) *sharedMeta {
 
 // isRowAnnotation excludes the annotations of other programs, which are often large or different in each replica.
 func isRowAnnotation(key string) bool {
+	if strings.Contains(key, "velero.io/") { // Backups honor these like Tripod's own.
+		return true
+	}
 	return strings.Contains(key, "tripod.dev/") || strings.Contains(key, "kubernetes.io/") && !strings.HasPrefix(key, "kubectl.")
 }
 

@@ -18,7 +18,7 @@ type sharedMeta = metav1.ObjectMeta
 // implements metav1.Object, whose setters must not be called.
 type Row struct {
 	// sharedMeta has the metadata that is not listed below, except for the managed fields. Of the annotations, it has only
-	// those under tripod.dev and kubernetes.io, without kubectl's.
+	// those under tripod.dev, velero.io and kubernetes.io, without kubectl's.
 	*sharedMeta
 	Name              string
 	UID               types.UID

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/disks/blockdev"
 	"github.com/tripod-cluster/tripod/internal/disks/freeze"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
@@ -22,12 +24,18 @@ import (
 // Capture reads snapshots, also for a volume that is marked as live. A snapshot is atomic, so only the pods of several volumes
 // are paused. No file system is frozen, because that could not be undone while Ceph is unavailable.
 func (d backupDriver) Capture(ctx context.Context, request sitebackup.CaptureRequest) (c sitebackup.Capture, err error) {
+	closeGuard, err := d.startHookGuard(ctx, request.Volumes)
+	if err != nil {
+		return c, err
+	}
 	if c.Time, c.Pause, err = d.takeSnapshots(ctx, request); err != nil {
+		closeGuard()
 		return c, err
 	}
 	if request.AfterThaw != nil {
 		request.AfterThaw()
 	}
+	closeGuard()
 	var opened []jobVolume
 	c.Release = func(ctx context.Context) error {
 		for _, v := range opened {
@@ -50,6 +58,47 @@ func (d backupDriver) Capture(ctx context.Context, request sitebackup.CaptureReq
 		c.Views = append(c.Views, v.view)
 	}
 	return c, nil
+}
+
+// startHookGuard starts a freeze process that freezes nothing. It thaws what a hook has frozen when it is closed, or when
+// noded dies. closeGuard does not wait for that, because a thaw hangs while Ceph is unavailable.
+func (d backupDriver) startHookGuard(ctx context.Context, volumes []sitebackup.CaptureVolume) (closeGuard func(), _ error) {
+	attachments, err := d.podAttachments(volumes)
+	if err != nil {
+		return nil, err
+	}
+	var roots []*blockdev.Root
+	for _, a := range attachments {
+		if a.mapping() == "" { // CephFS cannot be frozen.
+			continue
+		}
+		var device unix.Stat_t
+		if unix.Stat(a.device(), &device) != nil { // Its pod has just ended.
+			continue
+		}
+		root, err := blockdev.OpenRoot(device.Rdev)
+		if err != nil {
+			return nil, err
+		}
+		if root != nil {
+			defer root.Close()
+			roots = append(roots, root)
+		}
+	}
+	if len(roots) == 0 {
+		return func() {}, nil
+	}
+	guard, err := freeze.Start(ctx, d.jobDir(), roots, true, d.log)
+	if err != nil {
+		return nil, err
+	}
+	return func() {
+		go func() {
+			if err := guard.Close(); err != nil {
+				d.log.Warn("cannot thaw a volume after its hooks", "err", err)
+			}
+		}()
+	}, nil
 }
 
 // takeSnapshots returns when the pods are no longer paused.
@@ -99,15 +148,22 @@ func (d backupDriver) takeSnapshots(ctx context.Context, request sitebackup.Capt
 
 // flushPodVolumes makes the snapshots include what a pre hook has written without fsync.
 func (d backupDriver) flushPodVolumes(ctx context.Context, volumes []sitebackup.CaptureVolume) error {
-	all, err := d.list()
-	for _, a := range all {
-		if a.Ready && !a.Closing && slices.ContainsFunc(volumes, func(v sitebackup.CaptureVolume) bool { return v.Handle == a.Pool+"/"+a.Volume }) {
-			if err := a.flush(ctx); err != nil {
-				return fmt.Errorf("flush the volume %s: %w", a.Volume, err)
-			}
+	attachments, err := d.podAttachments(volumes)
+	for _, a := range attachments {
+		if err := a.flush(ctx); err != nil {
+			return fmt.Errorf("flush the volume %s: %w", a.Volume, err)
 		}
 	}
 	return err
+}
+
+// podAttachments returns the attachments through which this node's pods use the volumes.
+func (d backupDriver) podAttachments(volumes []sitebackup.CaptureVolume) ([]attachment, error) {
+	all, err := d.list()
+	return slices.DeleteFunc(all, func(a attachment) bool {
+		isWanted := func(v sitebackup.CaptureVolume) bool { return v.Handle == a.Pool+"/"+a.Volume }
+		return !a.Ready || a.Closing || !slices.ContainsFunc(volumes, isWanted)
+	}), err
 }
 
 // mountSnapshot covers a shared volume's current files with those of the attachment's snapshot.

@@ -35,7 +35,7 @@ func (b backup) run(ctx context.Context) ([]sitebackup.VolumeResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	hooks := &jobHooks{runner: b.hooks}
+	hooks := b.newHooks()
 	capture, err := b.capture(ctx, cgroups, hooks)
 	if err != nil {
 		_ = hooks.runPost(ctx) // A failure is also an event of the pod.

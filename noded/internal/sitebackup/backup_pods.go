@@ -29,7 +29,7 @@ func (b backup) pods(ctx context.Context) (pods []*v1.Pod, err error) {
 			return nil, err
 		}
 		if len(running) > 0 {
-			return nil, fmt.Errorf("noded has not yet loaded the running pod with the UID %s: repeat the backup when the node is Ready", uid)
+			return nil, fmt.Errorf("noded has not yet loaded the running pod with the UID %s: %w when the node is Ready", uid, sitebackup.ErrDisturbed)
 		}
 	}
 	slices.SortFunc(pods, func(a, b *v1.Pod) int { return strings.Compare(a.Name, b.Name) })
@@ -46,7 +46,7 @@ func (b backup) usedVolumes(pod *v1.Pod) (indexes []int) {
 		case volume.Ephemeral != nil:
 			claim.Name = ephemeral.VolumeClaimName(pod, &volume)
 		}
-		if i := slices.IndexFunc(b.job.Volumes, func(v sitebackup.BackupVolume) bool { return v.Claim == claim }); i >= 0 {
+		if i := slices.IndexFunc(b.job.Volumes, func(v sitebackup.BackupVolume) bool { return v.Claim == claim && !v.ClaimDeleted }); i >= 0 {
 			indexes = append(indexes, i)
 		}
 	}
@@ -85,7 +85,7 @@ func (b backup) checkLatePods(ctx context.Context, cgroups []string, views []sit
 			return err
 		}
 		if len(running) > 0 {
-			return fmt.Errorf("pod %s/%s started while its volumes were being captured: repeat the backup", pod.Namespace, pod.Name)
+			return fmt.Errorf("pod %s/%s started while its volumes were being captured: %w", pod.Namespace, pod.Name, sitebackup.ErrDisturbed)
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func streamEvents(ctx context.Context, w http.ResponseWriter, work func(context.
 	stopSender()
 	last := sitebackup.JobEvent{Done: true, Results: results, Full: errors.Is(err, sitebackup.ErrFull), Damaged: errors.Is(err, restic.ErrDamaged)}
 	if err != nil {
-		last.Error = err.Error()
+		last.Error, last.Disturbed = err.Error(), errors.Is(err, sitebackup.ErrDisturbed)
 	}
 	send(last)
 	return err

@@ -23,7 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
-// fakeHost is the runtime and the volume driver. The commands "fail" and "hang" do what they say.
+// fakeHost is the runtime and the volume driver. The commands "fail", "slow" and "hang" do what they say.
 type fakeHost struct {
 	config config.Config
 	pods   []*v1.Pod
@@ -96,11 +96,13 @@ func (h *fakeHost) ListContainers(ctx context.Context, filter *runtimeapi.Contai
 	return list, ctx.Err()
 }
 
-func (h *fakeHost) ExecSync(ctx context.Context, id string, command []string, _ time.Duration) (stdout, stderr []byte, err error) {
+func (h *fakeHost) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration) (stdout, stderr []byte, err error) {
 	h.record(id + ":" + command[0])
 	switch command[0] {
 	case "fail":
 		return nil, []byte("private output"), &cri.ExitError{Code: 3}
+	case "slow":
+		<-time.After(timeout)
 	case "hang":
 		<-ctx.Done()
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
 )
@@ -32,6 +33,11 @@ func (m *Manager) newGatewayClient(gateway string) (*gatewayClient, error) {
 	}
 	g.transport, g.close, err = m.cfg.PeerTransport(g.address)
 	return g, err
+}
+
+// leader returns the peer that has sent the job.
+func (g *gatewayClient) leader() hostapi.Target {
+	return hostapi.Endpoint{Client: &http.Client{Transport: g.transport}, URL: "https://" + g.address}
 }
 
 func (g *gatewayClient) repository(name string, password sitebackup.Secret) restic.Repository {

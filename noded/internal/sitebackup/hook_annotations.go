@@ -9,14 +9,14 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 // The annotations and their defaults follow https://velero.io/docs/latest/backup-hooks/.
 const (
-	tripodHookDomain   = ".hook.backup.tripod.dev/"
-	veleroHookDomain   = ".hook.backup.velero.io/"
 	defaultHookTimeout = 30 * time.Second
-	// maxHookTimeout keeps one pod from holding up the site's backups for days.
+	// maxHookTimeout keeps one pod from holding up the site's backups for days. It is also the hookBudget of a namespace.
 	maxHookTimeout = 6 * time.Hour
 )
 
@@ -31,14 +31,15 @@ type hook struct {
 // parseHook returns a pod's "pre" or "post" hook, or nil if it has none. Each of Tripod's annotations overrides Velero's
 // annotation of the same name, even if it is empty.
 func parseHook(pod *v1.Pod, phase string) (*hook, error) {
-	velero := phase + veleroHookDomain
+	velero := phase + sitebackup.VeleroHookDomain
 	// Velero takes its older annotations, which name no phase, as the pre hook.
-	if older := veleroHookDomain[1:]; phase == "pre" && pod.Annotations[velero+"command"] == "" && pod.Annotations[older+"command"] != "" {
+	older := sitebackup.VeleroHookDomain[1:]
+	if phase == "pre" && pod.Annotations[velero+"command"] == "" && pod.Annotations[older+"command"] != "" {
 		velero = older
 	}
 	key := func(field string) string {
-		if _, ok := pod.Annotations[phase+tripodHookDomain+field]; ok {
-			return phase + tripodHookDomain + field
+		if _, ok := pod.Annotations[phase+sitebackup.HookDomain+field]; ok {
+			return phase + sitebackup.HookDomain + field
 		}
 		return velero + field
 	}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ import (
 	ktypes "k8s.io/kubelet/pkg/types"
 
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 )
 
@@ -27,7 +29,13 @@ const (
 	hookFailedReason  = "BackupHookFailed"
 	hookOutputBytes   = 512
 	pendingHookFormat = 1
+	// killedExitCode is that of a hook whose container ends under it.
+	killedExitCode = 137
+	// The runtime reports the end of a container a moment after that of its hook.
+	stopReportDelay, stopPollInterval = 2 * time.Second, 50 * time.Millisecond
 )
+
+var errContainerStopped = errors.New("its container is not running")
 
 // Runtime is the part of the CRI that hooks use.
 type Runtime interface {
@@ -57,6 +65,9 @@ type hookRunner struct {
 	dir     string
 	runtime Runtime
 	warn    func(pod *v1.Pod, reason, message string)
+	// knownPods returns the pods of the node.
+	knownPods func() []*v1.Pod
+	budget    hookBudget
 	// pods has a lock for each UID. A job holds it from the pre hook to the post hook.
 	pods keyLocks
 	// overdue has the errors of the post hooks that the last retry left, by the pod's UID.
@@ -79,11 +90,14 @@ func (r *hookRunner) exec(ctx context.Context, pod *v1.Pod, phase string, h hook
 		return false, fmt.Errorf("%s cannot start: %w", name, err)
 	}
 	if running[h.Container] == "" {
-		return false, fmt.Errorf("%s cannot start, because its container %s is not running", name, h.Container)
+		return false, fmt.Errorf("%s cannot start, because %w (%s)", name, errContainerStopped, h.Container)
 	}
 	stdout, stderr, err := r.runtime.ExecSync(ctx, running[h.Container], h.Command, h.Timeout)
 	if err == nil {
 		return true, nil
+	}
+	if r.stoppedDuringHook(ctx, pod.UID, h.Container, running[h.Container], err) {
+		return false, fmt.Errorf("%s was interrupted, because %w (%s)", name, errContainerStopped, h.Container)
 	}
 	if ctx.Err() != nil || !errors.Is(err, cri.ErrExecTimeout) && (cri.IsUnavailable(err) || cri.IsNotFound(err)) {
 		return false, fmt.Errorf("%s was interrupted: %w", name, err)
@@ -92,6 +106,26 @@ func (r *hookRunner) exec(ctx context.Context, pod *v1.Pod, phase string, h hook
 	output := bytes.TrimSpace(append(stdout, stderr...))
 	r.warn(pod, hookFailedReason, fmt.Sprintf("The %s hook failed: %v; output: %q", phase, err, output[max(0, len(output)-hookOutputBytes):]))
 	return true, fmt.Errorf("%s failed: %.300s: see `kubectl describe pod -n %s %s`", name, err, pod.Namespace, pod.Name)
+}
+
+// stoppedDuringHook reports whether the container with the given name and ID has ended, and so caused a hook's error.
+func (r *hookRunner) stoppedDuringHook(ctx context.Context, pod types.UID, name, id string, hookErr error) bool {
+	exit, exited := errors.AsType[*cri.ExitError](hookErr)
+	if exited && exit.Code != killedExitCode || errors.Is(hookErr, cri.ErrExecTimeout) {
+		return false
+	}
+	for started := time.Now(); ; {
+		running, err := runningContainers(ctx, r.runtime, pod)
+		if err != nil {
+			return false
+		}
+		if running[name] != id {
+			return true
+		}
+		if time.Since(started) > stopReportDelay || !delay.Sleep(ctx, stopPollInterval) {
+			return false
+		}
+	}
 }
 
 func (r *hookRunner) path(pod types.UID) string { return filepath.Join(r.dir, string(pod)+".json") }
@@ -127,7 +161,11 @@ func (r *hookRunner) runPending(ctx context.Context, uid types.UID) error {
 	return err
 }
 
+// isGone reports whether a pod will never run again.
 func (r *hookRunner) isGone(ctx context.Context, pod types.UID) bool {
+	if slices.ContainsFunc(r.knownPods(), func(known *v1.Pod) bool { return known.UID == pod && hasEnded(known) }) {
+		return true
+	}
 	sandboxes, err := r.runtime.ListPodSandbox(ctx, &runtimeapi.PodSandboxFilter{LabelSelector: map[string]string{ktypes.KubernetesPodUIDLabel: string(pod)}})
 	return err == nil && len(sandboxes) == 0
 }

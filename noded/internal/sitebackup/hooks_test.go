@@ -8,7 +8,16 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+
+	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
+
+func newJobHooks(h *fakeHost) *jobHooks {
+	return &jobHooks{runner: h.newManager().hooks, progress: &progressTracker{}}
+}
 
 func TestParseHook(t *testing.T) {
 	const velero, tripod = "pre.hook.backup.velero.io/", "pre.hook.backup.tripod.dev/"
@@ -56,7 +65,9 @@ func TestJobHooks_EachBegunPodGetsItsPostHook(t *testing.T) {
 		"invalid hook":     {post: "[", err: "JSON array", event: "JSON array"},
 		"stopped pod":      {pre: "lock", stopped: true, calls: "a:lock c:unlock a:unlock", warning: "shop/b were skipped"},
 		"stopped container": {pre: "lock", annotations: map[string]string{"pre.hook.backup.velero.io/container": "sidecar"},
-			calls: "a:lock a:unlock", err: "sidecar is not running"},
+			calls: "a:lock c:unlock a:unlock", warning: "shop/b were skipped"},
+		"stopped container of the pre hook": {pre: "lock", post: "fail", annotations: map[string]string{"pre.hook.backup.velero.io/container": "sidecar"},
+			calls: "a:lock c:unlock b:fail a:unlock", warning: "its container is not running (sidecar)", event: "exit code 3"},
 		"continue": {pre: "fail", annotations: map[string]string{"pre.hook.backup.velero.io/on-error": "Continue"},
 			calls: "a:lock b:fail c:unlock a:unlock", warning: "exit code 3", event: "private output"},
 	} {
@@ -66,7 +77,7 @@ func TestJobHooks_EachBegunPodGetsItsPostHook(t *testing.T) {
 			maps.Copy(h.addPod("b", c.pre, c.post).Annotations, c.annotations)
 			h.addPod("c", "", "unlock")
 			h.running["b"] = !c.stopped
-			hooks := jobHooks{runner: h.newManager().hooks}
+			hooks := newJobHooks(h)
 			message := cmp.Or(hooks.runPre(t.Context(), h.pods), hooks.runPost(t.Context()), errors.New("")).Error()
 			hooks.runner.retryPending(t.Context())
 			h.wantCalls(t, c.calls)
@@ -85,7 +96,7 @@ func TestPendingHooks_RunOnceAfterARestart(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		h.addPod(name, "", "unlock")
 	}
-	killed := jobHooks{runner: h.newManager().hooks}
+	killed := newJobHooks(h)
 	must(t, killed.runPre(t.Context(), h.pods))
 	killed.runner.retryPending(t.Context())
 	h.wantCalls(t, "") // The job still holds the pods.
@@ -113,7 +124,7 @@ func TestPendingHooks_RunOnceAfterARestart(t *testing.T) {
 func TestPendingHooks_Format1RunsBeforeTheNextPreHook(t *testing.T) {
 	h := newFakeHost(t)
 	h.addPod("a", "lock", "")
-	hooks := jobHooks{runner: h.newManager().hooks}
+	hooks := newJobHooks(h)
 	dir := h.config.StateDir + "/backup-hooks"
 	must(t, os.Mkdir(dir, 0o700))
 	must(t, os.WriteFile(dir+"/a.json", []byte(`{"format":1,"namespace":"shop","pod":"a","container":"main","command":["unlock"],"timeoutNanoseconds":1}`), 0o600))
@@ -124,8 +135,47 @@ func TestPendingHooks_Format1RunsBeforeTheNextPreHook(t *testing.T) {
 func TestJobHooks_NoPreHookUnlessThePostHookIsSaved(t *testing.T) {
 	h := newFakeHost(t)
 	h.addPod("a", "lock", "unlock")
-	hooks := jobHooks{runner: h.newManager().hooks}
+	hooks := newJobHooks(h)
 	must(t, os.WriteFile(hooks.runner.dir, nil, 0o600))
 	wantText(t, fmt.Sprint(hooks.runPre(t.Context(), h.pods)), "save the post hook")
 	h.wantCalls(t, "")
+}
+
+func TestJobHooks_NamespaceHasOneTimeLimitForEachSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHost(t)
+		for _, name := range []string{"a", "b", "c"} {
+			h.addPod(name, "slow", "").Annotations["pre.hook.backup.tripod.dev/timeout"] = "6h"
+		}
+		h.pods[2].Namespace = "other"
+		runner := h.newManager().hooks
+		for _, step := range []struct {
+			set     string
+			pod     int
+			wantErr string
+		}{
+			{set: "1", pod: 0, wantErr: "<nil>"},
+			{set: "1", pod: 1, wantErr: "those of its namespace have run for 6h"},
+			{set: "1", pod: 2, wantErr: "<nil>"},
+			{set: "2", pod: 1, wantErr: "<nil>"},
+		} {
+			hooks := &jobHooks{runner: runner, job: sitebackup.BackupJob{Set: step.set}, progress: &progressTracker{}}
+			wantText(t, fmt.Sprint(hooks.runPre(t.Context(), h.pods[step.pod:step.pod+1])), step.wantErr)
+			must(t, hooks.runPost(t.Context()))
+		}
+		h.wantCalls(t, "a:slow c:slow b:slow")
+	})
+}
+
+func TestPendingHooks_EndWithTheirPod(t *testing.T) {
+	h := newFakeHost(t)
+	pod, manager := h.addPod("a", "lock", "unlock"), h.newManager()
+	hooks := &jobHooks{runner: manager.hooks, progress: &progressTracker{}}
+	must(t, hooks.runPre(t.Context(), h.pods))
+	h.running["a"], pod.Status.Phase = false, v1.PodSucceeded
+	must(t, hooks.runPost(t.Context()))
+	manager.hooks.retryPending(t.Context())
+	if got := manager.warnings(); len(got) > 0 {
+		t.Errorf("got %v, want no warning about a pod that has completed", got)
+	}
 }

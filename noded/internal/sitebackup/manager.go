@@ -70,7 +70,7 @@ func New(cfg Config) *Manager {
 	stateDir, log := cfg.Node.Config().StateDir, cfg.Node.Log
 	return &Manager{
 		cfg: cfg, log: log, findRestic: restic.Find, tempDir: filepath.Join(stateDir, "backup-tmp"), recovered: make(chan struct{}),
-		hooks: &hookRunner{dir: filepath.Join(stateDir, "backup-hooks"), runtime: cfg.Runtime, warn: cfg.Warn},
+		hooks: &hookRunner{dir: filepath.Join(stateDir, "backup-hooks"), runtime: cfg.Runtime, warn: cfg.Warn, knownPods: cfg.Pods},
 	}
 }
 
@@ -158,7 +158,7 @@ func (m *Manager) runJob(ctx context.Context, job sitebackup.Job, progress *prog
 	}
 	defer gateway.close()
 	if shared, ok := driver.(sitebackup.SharedVolumeDriver); ok {
-		driver = shared.WithLeader(hostapi.Endpoint{Client: &http.Client{Transport: gateway.transport}, URL: "https://" + gateway.address})
+		driver = shared.WithLeader(gateway.leader())
 	}
 
 	progress.setStep("waiting for an earlier job to end")
@@ -178,7 +178,7 @@ func (m *Manager) runJob(ctx context.Context, job sitebackup.Job, progress *prog
 	if job.Restore != nil {
 		err = restore(ctx, *job.Restore, driver, gateway, progress)
 	} else {
-		results, err = backup{job: *job.Backup, cfg: m.cfg, driver: driver, gateway: gateway, hooks: m.hooks, progress: progress, cleanupFailed: m.cleanupFailed}.run(ctx)
+		results, err = m.runBackup(ctx, *job.Backup, driver, gateway, progress)
 	}
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
@@ -186,9 +186,21 @@ func (m *Manager) runJob(ctx context.Context, job sitebackup.Job, progress *prog
 	return results, nil
 }
 
-// volumeHandles returns nothing for a malformed job.
+func (m *Manager) runBackup(ctx context.Context, job sitebackup.BackupJob, driver sitebackup.VolumeDriver, gateway *gatewayClient,
+	progress *progressTracker,
+) ([]sitebackup.VolumeResult, error) {
+	b := backup{job: job, cfg: m.cfg, driver: driver, gateway: gateway, hooks: m.hooks, progress: progress, cleanupFailed: m.cleanupFailed}
+	if len(job.Volumes) == 0 {
+		return nil, b.runHooksOnly(ctx)
+	}
+	return b.run(ctx)
+}
+
+// volumeHandles returns the keys that a job locks, and nothing for a malformed job.
 func volumeHandles(job sitebackup.Job) (handles []string) {
 	switch {
+	case job.Backup != nil && job.Restore == nil && len(job.Backup.Volumes) == 0 && job.Backup.Barrier != "":
+		handles = job.Backup.PodUIDs
 	case job.Backup != nil && job.Restore == nil:
 		for _, volume := range job.Backup.Volumes {
 			handles = append(handles, volume.Handle)

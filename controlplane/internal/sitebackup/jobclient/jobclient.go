@@ -28,7 +28,8 @@ var errSilent = fmt.Errorf("the node has not answered for %s: check its network 
 // Run returns when the job has ended. Cancelling ctx cancels the job. progress may be nil.
 //
 // A backup has one result for each volume, which is Saved or Failed. If the node found the destination full or the
-// repository damaged, errors.Is matches the error with sitebackup.ErrFull or restic.ErrDamaged.
+// repository damaged, errors.Is matches the error with sitebackup.ErrFull or restic.ErrDamaged. It also keeps
+// sitebackup.ErrDisturbed.
 func Run(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -69,7 +70,7 @@ func Run(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress 
 
 func results(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.VolumeResult, error) {
 	if last.Error != "" {
-		return nil, &jobError{message: truncate(last.Error), full: last.Full, damaged: last.Damaged}
+		return nil, &jobError{message: truncate(last.Error), full: last.Full, damaged: last.Damaged, disturbed: last.Disturbed}
 	}
 	if job.Backup == nil {
 		return nil, nil
@@ -88,14 +89,15 @@ func results(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.VolumeR
 
 // jobError is an error that a node reported.
 type jobError struct {
-	message       string
-	full, damaged bool
+	message                  string
+	full, damaged, disturbed bool
 }
 
 func (e *jobError) Error() string { return e.message }
 
 func (e *jobError) Is(target error) bool {
-	return e.full && target == sitebackup.ErrFull || e.damaged && target == restic.ErrDamaged
+	return e.full && target == sitebackup.ErrFull || e.damaged && target == restic.ErrDamaged ||
+		e.disturbed && target == sitebackup.ErrDisturbed
 }
 
 func truncate(text string) string {
