@@ -98,6 +98,8 @@ type Config struct {
 	Ceph diskprovisioner.Ceph
 	// VolumeRestorer fills new volumes from backup sets. It may be nil.
 	VolumeRestorer restoreclaim.Restorer
+	// KeptForBackup delays the deletion of volumes. It may be nil.
+	KeptForBackup diskprovisioner.KeptForBackup
 	// LoadBalancer is what the cluster's configuration says of the addresses of Services.
 	LoadBalancer loadbalancer.Config
 	// Power enables the controllers of Machines.

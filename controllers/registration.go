@@ -215,7 +215,7 @@ var registrations = []registration{
 		name: "diskprovisioner", component: "disks.tripod.dev",
 		needs: func(c *Config) bool { return c.Disks != nil },
 		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return diskprovisioner.NewWithRestorer(d, q, diskprovisioner.WithCeph(c.Disks, c.Ceph), c.Dynamic, c.VolumeRestorer)
+			return diskprovisioner.NewWithBackups(d, q, diskprovisioner.WithCeph(c.Disks, c.Ceph), c.Dynamic, c.VolumeRestorer, c.KeptForBackup)
 		},
 	},
 	{name: "ephemeralvolume", component: "ephemeral_volume", build: plain(ephemeralvolume.New)},

@@ -71,6 +71,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	backups.Ceph = storage
 	restores := restore.New(local, backups)
 	p.leader.VolumeRestorer, p.leader.Ceph = restores, storage.Provisioner
+	holds := coordinator.NewHolds(local)
+	p.leader.KeptForBackup = holds.Keeps
 	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
 	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
 
@@ -90,7 +92,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		supply.SupplyFeature(), // Its node settings depend on those of p.certs.
 		supply.UpgradeFeature(),
 		backups.Feature(),
-		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath}, backups),
+		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath, Holds: holds}, backups),
 		restores.Feature(),
 		storage.Feature(),
 		p.version.Feature(),

@@ -80,9 +80,9 @@ func backupListCommand(f *flags) *cobra.Command {
 		Use:   "list [SET]",
 		Short: "List the backup sets, or the volumes of one set",
 		Long: `List the sets at the destination, newest first. A set is partial if the backup
-of a volume, an image or a package failed, and damaged if a verification found a
-fault. On a host that is not a peer, the command reads the destination in
-controld.yaml directly.
+of a volume, an image, a package or a host's configuration failed, and damaged
+if a verification found a fault. On a host that is not a peer, the command reads
+the destination in controld.yaml directly.
 
 ` + backupSetHelp,
 		Example: `  controld backup list
@@ -135,8 +135,8 @@ func (f *flags) listBackupSetsOnAnyHost(ctx context.Context) ([]sitebackup.SetIn
 		return nil, err
 	}
 	defer store.Close()
-	if _, err := catalog.ReadMarker(ctx, store); errors.Is(err, catalog.ErrNotInitialized) {
-		return nil, fmt.Errorf("%s has no backups: mount the disk, or correct the destination in %s", store, f.config)
+	if _, err := catalog.ReadMarkerOrCopy(ctx, store); errors.Is(err, catalog.ErrNotInitialized) {
+		return nil, fmt.Errorf("%s has no backups: %s (the destination is set in %s)", store, catalog.Advice(err), f.config)
 	} else if err != nil {
 		return nil, err
 	}

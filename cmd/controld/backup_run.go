@@ -102,7 +102,8 @@ func backupCancelCommand() *cobra.Command {
 		Use:   "cancel",
 		Short: "Stop the running backup or verification",
 		Long: `Stop the running backup or verification. If none runs, withdraw the repetition of
-an interrupted or partial backup. Existing sets are not affected.
+an interrupted or partial backup. Existing sets are not affected. Volumes whose
+PVCs were deleted during a backup are then deleted without being saved.
 
 With --restores, stop the restores of volumes instead. Their PVCs stay Pending
 until you repeat the restore or delete them.`,
@@ -123,6 +124,8 @@ until you repeat the restore or delete them.`,
 					return cli.Print(c, result, cli.Text("It was too late to cancel %s: see `controld backup status` for its result.\n", result.Ended))
 				case result.RepetitionWithdrawn:
 					return cli.Print(c, result, cli.Text("The last backup will not be repeated.\n"))
+				case result.VolumesReleased:
+					return cli.Print(c, result, cli.Text("The volumes of deleted PVCs no longer wait for a backup.\n"))
 				}
 				return cli.Print(c, result, cli.Text("No backup or verification is running.\n"))
 			}

@@ -43,6 +43,7 @@ type controller struct {
 	dynamic       dynamic.Interface // nil disables snapshots
 	nodeClient    Nodes
 	restorer      restoreclaim.Restorer // nil disables restores from backup sets
+	keptForBackup KeptForBackup         // It may be nil.
 	claims        corelisters.PersistentVolumeClaimLister
 	volumes       corelisters.PersistentVolumeLister
 	nodes         corelisters.NodeLister
@@ -98,12 +99,23 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 
 // NewWithRestorer is like New, but the controller also provisions the PVCs that are restored from backup sets.
 func NewWithRestorer(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface, restorer restoreclaim.Restorer) (runtime.Controller, error) {
+	return NewWithBackups(d, q, nodes, custom, restorer, nil)
+}
+
+// KeptForBackup reports whether a backup still needs the data of a PV whose PVC is gone.
+type KeptForBackup func(*corev1.PersistentVolume) (bool, error)
+
+// NewWithBackups is like NewWithRestorer, but the controller also delays the deletion of volumes that a backup needs.
+func NewWithBackups(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface, restorer restoreclaim.Restorer,
+	kept KeptForBackup,
+) (runtime.Controller, error) {
 	core, storage := d.Informers.Core().V1(), d.Informers.Storage().V1()
 	claims, volumes, classes, csiNodes := core.PersistentVolumeClaims(), core.PersistentVolumes(), storage.StorageClasses(), storage.CSINodes()
 	c := &controller{
 		client: d.Client, dynamic: custom, nodeClient: nodes, claims: claims.Lister(), volumes: volumes.Lister(), nodes: core.Nodes().Lister(),
 		classes: classes.Lister(), drivers: storage.CSIDrivers().Lister(), csiNodes: csiNodes.Lister(),
-		restorer: restorer, queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsedTime: d.Elapsed,
+		keptForBackup: kept,
+		restorer:      restorer, queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsedTime: d.Elapsed,
 		attemptsByClaim: map[string]provisionAttempt{}, poolsByNode: map[string][]disks.Pool{}, backoffStartByClaimAndTarget: map[types.UID]map[string]time.Time{}, orphansByNode: map[string]nodeOrphans{},
 	}
 	var err error

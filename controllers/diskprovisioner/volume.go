@@ -25,6 +25,8 @@ const (
 	nodeGoneSinceAnnotation = "disks.tripod.dev/node-gone-since"
 	// nodeGoneTimeout is how long such a PV waits for its node to rejoin.
 	nodeGoneTimeout = 24 * time.Hour
+	// backupPollInterval is how often a PV that waits for a backup is checked.
+	backupPollInterval = 2 * time.Second
 )
 
 // reconcileVolume maintains the finalizer of a PV, and deletes the volume once its PVC is gone.
@@ -75,8 +77,14 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is not ready: the volume will be deleted when the node is ready again. If the host is permanently lost, delete the node", name))
 		return 0, nil // the PV is queued again when the node becomes ready
 	}
+	if kept, err := c.waitsForBackup(v); err != nil || kept { // This spares the API server while the volume waits.
+		return backupPollInterval, err
+	}
 	if due, err := c.confirmDeletion(ctx, v); err != nil || !due {
 		return recheckInterval, err
+	}
+	if kept, err := c.waitsForBackup(v); err != nil || kept { // A backup that begins from now on does not find the PVC.
+		return backupPollInterval, err
 	}
 	others := c.volumesByNode.Get(name)
 	if i := slices.IndexFunc(others, func(o *corev1.PersistentVolume) bool {
@@ -113,6 +121,28 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 	}
 	c.queue.AddAfter(nodeKeyPrefix+name, poolRefreshDebounce)
 	return 0, c.deletePV(ctx, v)
+}
+
+// waitsForBackup reports whether a backup needs a PV's data, also if it knows the data by another PV.
+func (c *controller) waitsForBackup(v *corev1.PersistentVolume) (bool, error) {
+	if c.keptForBackup == nil {
+		return false, nil
+	}
+	for _, other := range c.volumesByNode.Get(nodeNameForPV(v)) {
+		if other.Spec.CSI.VolumeHandle != v.Spec.CSI.VolumeHandle {
+			continue
+		}
+		kept, err := c.keptForBackup(other)
+		if err != nil {
+			return false, fmt.Errorf("check whether a backup needs volume %s: %w", v.Name, err)
+		}
+		if kept {
+			c.events.Record(v, corev1.EventTypeNormal, "WaitingForBackup", "the volume is deleted when a backup has saved it: "+
+				"see `controld backup status`, or stop waiting with `controld backup cancel`")
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // poolAvailable reports whether a volume's pool was available at the node's last poll. It is true if the node was never

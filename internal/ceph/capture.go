@@ -9,7 +9,7 @@ import (
 
 // A capture is a snapshot that a backup reads. The snapshot's name must be unique in the Ceph cluster, because the reader's
 // Attachment has it in place of a volume's name. The attachments of the volume and of its capture therefore never revoke
-// each other, and the volume can be deleted at any time.
+// each other. They do not keep the volume from being deleted, so the leader's holds must.
 
 const capturePrefix = "tripod/captures/"
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 )
 
 // Format is the version of the layout, the Marker and the Set. A higher version is neither read nor deleted.
@@ -11,11 +12,12 @@ const Format = 1
 
 // The layout of a destination. All object names are relative to RootDir in the configured directory or prefix.
 const (
-	RootDir         = "tripod-backup"
-	MarkerObject    = "destination.json"
-	SetsDir         = "sets"         // ID.json is a manifest.
-	ChecksDir       = "checks"       // REPOSITORY.json is a Check.
-	RepositoriesDir = "repositories" // Each subdirectory is an ordinary restic repository.
+	RootDir          = "tripod-backup"
+	MarkerObject     = "destination.json"
+	MarkerCopyObject = "destination-copy.json" // It keeps the sets readable if the marker is lost or corrupt.
+	SetsDir          = "sets"                  // ID.json is a manifest.
+	ChecksDir        = "checks"                // REPOSITORY.json is a Check.
+	RepositoriesDir  = "repositories"          // Each subdirectory is an ordinary restic repository.
 )
 
 // Paths in restic snapshots. The files of a volume are at the root of its snapshot.
@@ -29,6 +31,15 @@ const (
 
 // ErrFull means that the destination has no space left.
 var ErrFull = errors.New("the backup destination is full")
+
+// NoMarkerError is an ObjectStore's error for a missing marker. It matches fs.ErrNotExist.
+type NoMarkerError struct {
+	// Advice says what to check for that type of destination.
+	Advice string
+}
+
+func (e NoMarkerError) Error() string { return fs.ErrNotExist.Error() + ": " + e.Advice }
+func (NoMarkerError) Unwrap() error   { return fs.ErrNotExist }
 
 // Object is a file at a destination. Its name is a slash-separated path below RootDir.
 type Object struct {

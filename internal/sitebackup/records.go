@@ -8,7 +8,15 @@ const (
 	VolumesPrefix   = "/tripod/backup/volumes/"   // a VolumeStatus for each Claim.Key
 	PasswordsPrefix = "/tripod/backup/passwords/" // a StoredPassword for each Marker.ID
 	RestoresPrefix  = "/tripod/backup/restores/"  // a Restore for each Claim.Key
+	HoldsPrefix     = "/tripod/backup/holds/"     // a Hold for each PVC's UID
 )
+
+// Hold keeps the data of a PVC from being deleted until a backup has saved it.
+type Hold struct {
+	// Cluster is the ID of the cluster in which the hold applies.
+	Cluster string    `json:"cluster"`
+	Since   time.Time `json:"since"`
+}
 
 // The dataSourceRef of a PVC that is restored has this group and kind, and Restore.Token as its name. No such resource
 // exists, so earlier releases leave the PVC to a volume populator instead of giving it an empty volume.

@@ -65,6 +65,8 @@ type CancelResult struct {
 	// Ended describes a task that was too far along to be cancelled, such as a backup whose set was written.
 	Ended               string `json:"ended,omitempty"`
 	RepetitionWithdrawn bool   `json:"repetitionWithdrawn,omitempty"`
+	// VolumesReleased means that the deletion of volumes no longer waits for a backup.
+	VolumesReleased bool `json:"volumesReleased,omitempty"`
 }
 
 // SetList lists the sets, newest first.

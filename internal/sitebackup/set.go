@@ -102,7 +102,7 @@ type SetState string
 // The states of a set.
 const (
 	Complete SetState = "complete"
-	Partial  SetState = "partial" // The backup of a volume, an image or a package failed.
+	Partial  SetState = "partial" // The backup of a volume, an image, a package or a host's configuration failed.
 	Damaged  SetState = "damaged"
 )
 

@@ -23,11 +23,11 @@ func (c S3) Client(setting string) (*minio.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	access, err := ReadSecret(setting+".accessKeyFile", c.AccessKeyFile)
+	access, err := readKey(setting+".accessKeyFile", c.AccessKeyFile)
 	if err != nil {
 		return nil, err
 	}
-	key, err := ReadSecret(setting+".secretKeyFile", c.SecretKeyFile)
+	key, err := readKey(setting+".secretKeyFile", c.SecretKeyFile)
 	if err != nil {
 		return nil, err
 	}

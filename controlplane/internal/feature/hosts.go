@@ -40,18 +40,27 @@ func OnLeader[Request, Response any](p *Peer, route hostapi.Route[Request, Respo
 	return func(ctx context.Context, request Request) (Response, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		leader, _ := p.Raft.Leader()
-		for _, member := range p.Raft.Members() {
-			if member.ID == leader && leader != p.Raft.ID() && len(member.APIURLs) > 0 {
-				response, err := hostapi.Call(ctx, hostapi.Endpoint{Client: p.Hosts.PeersWithTimeout(timeout), URL: member.APIURLs[0]}, route, request)
-				if errors.Is(err, hostapi.ErrUnreachable) || errors.Is(err, hostapi.ErrUnsupported) {
-					err = fmt.Errorf("cannot ask the leader (%w): run this on %s", err, member.Name)
-				}
-				return response, err
-			}
+		leader, name := p.OtherLeader(timeout)
+		if leader == nil {
+			return local(ctx, request)
 		}
-		return local(ctx, request)
+		response, err := hostapi.Call(ctx, leader, route, request)
+		if errors.Is(err, hostapi.ErrUnreachable) || errors.Is(err, hostapi.ErrUnsupported) {
+			err = fmt.Errorf("cannot ask the leader (%w): run this on %s", err, name)
+		}
+		return response, err
 	}
+}
+
+// OtherLeader returns the leader and its name, or nil if no other peer is known to lead. Its answers may take until timeout.
+func (p *Peer) OtherLeader(timeout time.Duration) (hostapi.Target, string) {
+	leader, _ := p.Raft.Leader()
+	for _, member := range p.Raft.Members() {
+		if member.ID == leader && leader != p.Raft.ID() && len(member.APIURLs) > 0 {
+			return hostapi.Endpoint{Client: p.Hosts.PeersWithTimeout(timeout), URL: member.APIURLs[0]}, member.Name
+		}
+	}
+	return nil, ""
 }
 
 // MemberNames returns the names of the cluster's peers by ID.

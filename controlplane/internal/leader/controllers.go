@@ -92,6 +92,7 @@ func (r *Runner) newControllerManager(factory informers.SharedInformerFactory, m
 		Disabled:               futureResources(api.FutureResources()).disabledControllers(),
 		Paused:                 r.Paused,
 		VolumeRestorer:         r.VolumeRestorer,
+		KeptForBackup:          r.KeptForBackup,
 		Ceph:                   r.Ceph,
 		ControlPlane:           controlPlane,
 		Workers:                r.Config.Workers, Log: r.Log, Registerer: metrics,

@@ -57,6 +57,8 @@ type Runner struct {
 	Paused func() bool
 	// VolumeRestorer fills the volumes that the provisioner creates for a restore.
 	VolumeRestorer restoreclaim.Restorer
+	// KeptForBackup delays the deletion of volumes.
+	KeptForBackup diskprovisioner.KeptForBackup
 	// Ceph creates the provisioner's volumes on Ceph.
 	Ceph diskprovisioner.Ceph
 	// MayChangeDefaultPool reports whether a majority of the peers accepts this peer's loadBalancerAddresses.

@@ -61,6 +61,7 @@ var keyRules = []keyRule{
 	{"/tripod/upkeep/", fromSnapshot, ""},             // Each host reports again.
 	{"/tripod/readdress", fromSnapshot, ""},           // The leader repeats later moves on the restored objects.
 	// These take effect only for the cluster ID that they name, which a restore changes.
+	{"/tripod/backup/holds/", fromSnapshot, ""},
 	{"/tripod/fencing/leases/", fromSnapshot, ""},
 	{"/tripod/operations/", fromSnapshot, ""},
 	{"/tripod/poweroff/", fromSnapshot, ""},

@@ -65,25 +65,18 @@ func (c Catalog) deriveKey(purpose string) []byte {
 
 func (c Catalog) read(ctx context.Context, name string) ([]byte, error) {
 	r, err := c.Store.Get(ctx, name, 0, 0)
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+	if err != nil { // The store's errors name the object.
+		return nil, err
 	}
 	defer r.Close()
-	content, err := io.ReadAll(io.LimitReader(r, maxDocumentBytes))
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
-	}
-	return content, nil
+	return io.ReadAll(io.LimitReader(r, maxDocumentBytes))
 }
 
 func (c Catalog) write(ctx context.Context, name string, content []byte) error {
 	if len(content) > maxDocumentBytes {
 		return fmt.Errorf("write %s: it is larger than the limit of %d MiB", name, maxDocumentBytes>>20)
 	}
-	if err := c.Store.Put(ctx, name, bytes.NewReader(content), int64(len(content))); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	return nil
+	return c.Store.Put(ctx, name, bytes.NewReader(content), int64(len(content)))
 }
 
 func readJSON[T any](ctx context.Context, c Catalog, name string) (value T, err error) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"reflect"
 
 	"filippo.io/age"
 
@@ -22,11 +23,18 @@ const minPasswordBytes, maxPasswordBytes = 16, 1024
 
 // Open reads the marker, and decrypts the site password with a recovery key.
 func Open(ctx context.Context, s sitebackup.ObjectStore, id age.Identity) (Catalog, sitebackup.Marker, error) {
-	marker, err := ReadMarker(ctx, s)
+	marker, err := ReadMarkerOrCopy(ctx, s)
 	if err != nil {
 		return Catalog{}, marker, err
 	}
 	password, err := UnsealPassword(marker.SealedPassword, id)
+	if err != nil { // The JSON can be valid although the password in it is damaged.
+		if copied, copyErr := readMarker(ctx, s, sitebackup.MarkerCopyObject); copyErr == nil {
+			if password, copyErr := UnsealPassword(copied.SealedPassword, id); copyErr == nil && copied.ID == marker.ID {
+				return Catalog{Store: s, Password: password}, copied, nil
+			}
+		}
+	}
 	if err != nil {
 		return Catalog{}, marker, fmt.Errorf("%s: %w", s, err)
 	}
@@ -35,9 +43,59 @@ func Open(ctx context.Context, s sitebackup.ObjectStore, id age.Identity) (Catal
 
 // ReadMarker returns a destination's marker. Its error may wrap ErrNotInitialized or ErrCorrupt.
 func ReadMarker(ctx context.Context, s sitebackup.ObjectStore) (sitebackup.Marker, error) {
+	return readMarker(ctx, s, sitebackup.MarkerObject)
+}
+
+// ReadMarkerOrCopy is ReadMarker for those who only read. The copy may name an earlier owner.
+func ReadMarkerOrCopy(ctx context.Context, s sitebackup.ObjectStore) (sitebackup.Marker, error) {
+	marker, err := ReadMarker(ctx, s)
+	if errors.Is(err, ErrNotInitialized) || errors.Is(err, ErrCorrupt) {
+		if copied, copyErr := readMarker(ctx, s, sitebackup.MarkerCopyObject); copyErr == nil {
+			return copied, nil
+		}
+	}
+	return marker, err
+}
+
+// CopyMarker brings the copy of the marker up to date. It leaves the copy alone if the marker is lost or corrupt.
+func CopyMarker(ctx context.Context, s sitebackup.ObjectStore) error {
+	marker, err := ReadMarker(ctx, s)
+	if errors.Is(err, ErrNotInitialized) || errors.Is(err, ErrCorrupt) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if copied, err := readMarker(ctx, s, sitebackup.MarkerCopyObject); err == nil && reflect.DeepEqual(copied, marker) {
+		return nil
+	}
+	return writeJSON(ctx, Catalog{Store: s}, sitebackup.MarkerCopyObject, marker)
+}
+
+// notInitializedError is ErrNotInitialized with the advice for one type of destination.
+type notInitializedError struct{ advice string }
+
+func (e notInitializedError) Error() string {
+	return "the backup destination is not initialized: " + e.advice + ", or run `controld backup init`"
+}
+
+func (notInitializedError) Is(target error) bool { return target == ErrNotInitialized }
+
+// Advice says what to check after ErrNotInitialized, for a caller that expects backups to exist.
+func Advice(err error) string {
+	if e, ok := errors.AsType[notInitializedError](err); ok {
+		return e.advice
+	}
+	return "mount the disk"
+}
+
+func readMarker(ctx context.Context, s sitebackup.ObjectStore, name string) (sitebackup.Marker, error) {
 	c := Catalog{Store: s}
-	marker, err := readJSON[sitebackup.Marker](ctx, c, sitebackup.MarkerObject)
+	marker, err := readJSON[sitebackup.Marker](ctx, c, name)
+	missing, hasAdvice := errors.AsType[sitebackup.NoMarkerError](err)
 	switch {
+	case hasAdvice:
+		err = fmt.Errorf("%s: %w", s, notInitializedError{missing.Advice})
 	case errors.Is(err, fs.ErrNotExist):
 		err = fmt.Errorf("%s: %w", s, ErrNotInitialized)
 	case marker.Format > sitebackup.Format:

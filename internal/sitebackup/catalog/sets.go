@@ -85,7 +85,7 @@ func (c Catalog) Sets(ctx context.Context) ([]sitebackup.SetInfo, error) {
 			corrupt = append(corrupt, id)
 		case errors.Is(err, fs.ErrNotExist):
 			// Retention may have deleted the set. If the disk has gone instead, the list would be incomplete.
-			if _, err := ReadMarker(ctx, c.Store); err != nil {
+			if _, err := ReadMarkerOrCopy(ctx, c.Store); err != nil {
 				return nil, err
 			}
 		case err != nil:
@@ -110,7 +110,7 @@ func (c Catalog) Sets(ctx context.Context) ([]sitebackup.SetInfo, error) {
 
 func describe(set sitebackup.Set, checks map[string]sitebackup.Check) sitebackup.SetInfo {
 	info := sitebackup.SetInfo{Set: set, State: sitebackup.Complete}
-	if len(set.MissingSupply) > 0 {
+	if len(set.MissingSupply) > 0 || len(set.MissingHosts) > 0 {
 		info.State = sitebackup.Partial
 	}
 	repositories := []string{set.Site.Repository}

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"path"
 	"strings"
-	"sync/atomic"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -24,10 +23,13 @@ func Open(c peer.Config) (sitebackup.ObjectStore, error) {
 	case s3.Set():
 		endpoint, _, _ := strings.Cut(s3.Endpoint, "?") // The query may contain a signature.
 		description := "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", s3.Bucket, s3.Prefix)
-		return newStore(description, &s3Backend{config: storageclient.S3(s3)}), nil
+		const advice = "the bucket has no " + sitebackup.RootDir + " below that prefix: check backupS3.bucket and backupS3.prefix"
+		return store{backend: &s3Backend{config: storageclient.S3(s3)}, description: description, emptyAdvice: advice}, nil
 	case ssh.Set():
 		files := &fileBackend{root: path.Join(ssh.Directory, sitebackup.RootDir), connector: newSFTPPool(storageclient.SSH(ssh))}
-		return newStore(fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory), files), nil
+		files.noParentAdvice = "the directory does not exist on the server: create it, or correct backupSSH.directory"
+		description := fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory)
+		return store{backend: files, description: description, emptyAdvice: "check backupSSH.directory"}, nil
 	case c.BackupDirectory.Path != "":
 		return Directory(c.BackupDirectory.Path), nil
 	}
@@ -37,7 +39,10 @@ func Open(c peer.Config) (sitebackup.ObjectStore, error) {
 // Directory returns the destination in a local directory. It never creates dir, and creates sitebackup.RootDir only to
 // store the marker.
 func Directory(dir string) sitebackup.ObjectStore {
-	return newStore(dir, &fileBackend{root: path.Join(dir, sitebackup.RootDir), connector: localFS{calls: new(atomic.Int32)}})
+	return newStore(dir, &fileBackend{
+		root: path.Join(dir, sitebackup.RootDir), connector: newLocalFS(),
+		noParentAdvice: "the directory does not exist: mount the disk or create the directory",
+	})
 }
 
 // Remote returns the directory that another peer serves with Routes. It calls peer for each request.

@@ -54,6 +54,8 @@ type connector interface {
 type fileBackend struct {
 	connector
 	root string
+	// noParentAdvice explains a missing marker if the configured directory is missing too.
+	noParentAdvice string
 	// dirs keeps a deletion from removing the empty directory into which an upload is about to be renamed.
 	dirs sync.RWMutex
 }
@@ -149,6 +151,11 @@ func (b *fileBackend) get(ctx context.Context, name string, offset, length int64
 	f, err := files.open(b.path(name))
 	if err != nil {
 		defer release()
+		if name == sitebackup.MarkerObject && errors.Is(err, fs.ErrNotExist) {
+			if _, err := files.stat(path.Dir(b.root)); errors.Is(err, fs.ErrNotExist) {
+				return nil, sitebackup.NoMarkerError{Advice: b.noParentAdvice}
+			}
+		}
 		return nil, b.checkRoot(files, name, err)
 	}
 	r := &fileReader{close: sync.OnceValue(func() error {

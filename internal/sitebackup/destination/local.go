@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
+	"path"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -26,11 +29,65 @@ const (
 type localFS struct {
 	ctx context.Context
 	// calls counts the directory's calls that have not returned, including the abandoned ones.
-	calls *atomic.Int32
+	calls   *atomic.Int32
+	changes *runningChanges
 }
 
+func newLocalFS() localFS { return localFS{calls: new(atomic.Int32), changes: new(runningChanges)} }
+
+// connect waits for the changes of cancelled operations. Otherwise one could take effect after a later operation, and
+// replace a newer file or delete one that a new set needs.
 func (l localFS) connect(ctx context.Context) (fileSystem, func(), error) {
-	return localFS{ctx, l.calls}, func() {}, nil
+	if err := l.changes.awaitCancelled(ctx); err != nil {
+		return nil, nil, err
+	}
+	l.ctx = ctx
+	return l, func() {}, nil
+}
+
+// runningChanges has the renames and removals that have not returned.
+type runningChanges struct {
+	mu sync.Mutex
+	// operations has the context of each change, by a channel that is closed when it returns.
+	operations map[chan struct{}]context.Context
+}
+
+// run does not start a change of a cancelled operation.
+func (r *runningChanges) run(ctx context.Context, change func() error) error {
+	done := make(chan struct{})
+	r.mu.Lock()
+	if r.operations == nil {
+		r.operations = map[chan struct{}]context.Context{}
+	}
+	r.operations[done] = ctx
+	r.mu.Unlock()
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.operations, done)
+		close(done)
+	}()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return change()
+}
+
+func (r *runningChanges) awaitCancelled(ctx context.Context) error {
+	r.mu.Lock()
+	operations := maps.Clone(r.operations)
+	r.mu.Unlock()
+	for done, operation := range operations {
+		if operation.Err() == nil {
+			continue
+		}
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // interruptible stops waiting for f soon after the operation is cancelled, because nothing interrupts a system call on a
@@ -67,6 +124,11 @@ func (l localFS) run(f func() error) error {
 	return err
 }
 
+// change is run for a call that makes an object appear or disappear.
+func (l localFS) change(f func() error) error {
+	return l.run(func() error { return l.changes.run(l.ctx, f) })
+}
+
 func (localFS) Close() error { return nil }
 
 func (l localFS) open(name string) (file, error) {
@@ -83,11 +145,15 @@ func (l localFS) mkdir(name string) error {
 }
 
 func (l localFS) rename(from, to string) error {
-	return l.run(func() error { return os.Rename(from, to) })
+	return l.change(func() error { return os.Rename(from, to) })
 }
 
 func (l localFS) remove(name string) error {
-	return l.run(func() error { return os.Remove(name) })
+	remove := func() error { return os.Remove(name) }
+	if path.Base(path.Dir(name)) == partialDir { // No other operation uses that name, and a cancelled upload must free its space.
+		return l.run(remove)
+	}
+	return l.change(remove)
 }
 
 func (l localFS) removeEmptyDir(name string) error {

@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
@@ -22,8 +22,8 @@ func TestDirectory_PermissionErrorAdvisesMounting(t *testing.T) {
 }
 
 func TestDirectory_HungCallsCanBeCancelledAndAreLimited(t *testing.T) {
-	dir, calls := t.TempDir(), new(atomic.Int32)
-	s := newStore(dir, &fileBackend{root: dir, connector: localFS{calls: calls}})
+	dir, local := t.TempDir(), newLocalFS()
+	s, calls := newStore(dir, &fileBackend{root: dir, connector: local}), local.calls
 	// Opening a FIFO blocks until it has a writer, as opening a file does on a dead NFS mount.
 	if err := syscall.Mkfifo(dir+"/hung", 0o600); err != nil {
 		t.Fatal(err)
@@ -52,4 +52,34 @@ func TestDirectory_HungCallsCanBeCancelledAndAreLimited(t *testing.T) {
 	}
 	defer writer.Close()
 	poll.UntilNoError(t, time.Minute, "the directory works again", func() error { _, err := s.Stat(t.Context(), "hung"); return err })
+}
+
+func TestDirectory_AbandonedChangeCannotOvertakeALaterOne(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		local := newLocalFS()
+		s := newStore(dir, &fileBackend{root: dir, connector: local})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		local.ctx = ctx
+		mountReturns := make(chan struct{})
+		hungRemoval := func() error {
+			<-mountReturns
+			return os.RemoveAll(dir + "/object")
+		}
+		if err := local.change(hungRemoval); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got %v, want an abandoned call", err)
+		}
+		written := make(chan error)
+		go func() { written <- s.Put(t.Context(), "object", strings.NewReader("new"), 3) }()
+		synctest.Wait()
+		close(mountReturns)
+		if err := <-written; err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if _, err := s.Stat(t.Context(), "object"); err != nil {
+			t.Errorf("got %v, want the object that was written after the removal was abandoned", err)
+		}
+	})
 }

@@ -27,9 +27,20 @@ func (b remoteBackend) Send(route hostapi.Spec, r *http.Request) (response *http
 	return response, nil
 }
 
+// describedError is an error of the other peer's store, which has named the call already.
+type describedError struct{ *hostapi.StatusError }
+
+func (e describedError) Unwrap() error { return e.StatusError }
+
 func remoteError(err error) error {
-	if status, ok := errors.AsType[*hostapi.StatusError](err); ok && errorsByStatus[status.Code] != nil {
+	status, ok := errors.AsType[*hostapi.StatusError](err)
+	switch {
+	case !ok:
+		return err
+	case errorsByStatus[status.Code] != nil:
 		return errorsByStatus[status.Code]
+	case status.Code == http.StatusServiceUnavailable:
+		return describedError{status}
 	}
 	return err
 }

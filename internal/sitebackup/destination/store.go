@@ -32,9 +32,13 @@ type backend interface {
 type store struct {
 	backend
 	description string
+	// emptyAdvice says what to check if the destination has no marker.
+	emptyAdvice string
 }
 
-func newStore(description string, b backend) store { return store{b, description} }
+func newStore(description string, b backend) store {
+	return store{backend: b, description: description, emptyAdvice: "mount the disk"}
+}
 
 func (s store) String() string { return s.description }
 
@@ -43,12 +47,13 @@ type call struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
-	what   string
+	// what describes the call, and where names the destination.
+	what, where string
 }
 
 // begin starts a call. The call is already cancelled if the name is invalid.
 func (s store) begin(ctx context.Context, verb, name string) *call {
-	c := &call{what: fmt.Sprintf("%s %s at %s", verb, name, s)}
+	c := &call{what: fmt.Sprintf("%s %s at %s", verb, name, s), where: s.description}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.timer = time.AfterFunc(stallTimeout, func() { c.cancel(errStalled) })
 	if !fs.ValidPath(name) || strings.ContainsAny(name, "\\\x00") || name == "." && verb != "list" {
@@ -75,6 +80,9 @@ func (c *call) do(f func() error) error {
 	}
 	if c.ctx.Err() != nil {
 		err = context.Cause(c.ctx)
+	}
+	if errors.As(err, new(describedError)) {
+		return fmt.Errorf("%s: %w", c.where, err)
 	}
 	return fmt.Errorf("%s: %w", c.what, err)
 }
@@ -104,6 +112,9 @@ func (s store) Get(ctx context.Context, name string, offset, length int64) (io.R
 			return fs.ErrInvalid
 		}
 		d.body, err = s.get(d.ctx, name, offset, length)
+		if name == sitebackup.MarkerObject && errors.Is(err, fs.ErrNotExist) && !errors.As(err, new(sitebackup.NoMarkerError)) {
+			return sitebackup.NoMarkerError{Advice: s.emptyAdvice}
+		}
 		return err
 	})
 	if err != nil {

@@ -66,7 +66,8 @@ func newManager(p *feature.Peer, c cluster) *Manager {
 	var store sitebackup.ObjectStore
 	switch dir := p.Config.BackupDirectory; {
 	case !p.Config.HasBackupDestination():
-		m.unavailable = errors.New("no backup destination is configured: set backupDirectory, backupS3 or backupSSH in controld.yaml on every peer, and restart controld")
+		m.unavailable = fmt.Errorf("no backup destination is configured on peer %s: set backupDirectory, backupS3 or backupSSH in controld.yaml "+
+			"on every peer, and restart controld", p.Identity.Name)
 	case p.Identity.Alone:
 		m.unavailable = errors.New("this peer was restored with --alone, so it does not use the backup destination")
 	case dir.Peer == "":

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
@@ -14,15 +15,39 @@ import (
 // result of a check, and the marker.
 const (
 	reserveObject = "reserve"
-	reserveBytes  = 16 << 20
+	// reserveStep is the smallest size of the reserve. It grows by this much, so that it is rarely written.
+	reserveStep = 16 << 20
 )
 
-// EnsureReserve writes the reserve if it is missing. Its bytes are random, because a file system may compress it.
+// EnsureReserve writes the reserve if it is missing or too small. Its bytes are random, because a file system may compress it.
 func EnsureReserve(ctx context.Context, s sitebackup.ObjectStore) error {
-	if _, err := s.Stat(ctx, reserveObject); !errors.Is(err, fs.ErrNotExist) {
+	size, err := reserveSize(ctx, s)
+	if err != nil {
 		return err
 	}
-	return s.Put(ctx, reserveObject, io.LimitReader(rand.Reader, reserveBytes), reserveBytes)
+	current, err := s.Stat(ctx, reserveObject)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if current.Bytes >= size {
+		return nil
+	}
+	return s.Put(ctx, reserveObject, io.LimitReader(rand.Reader, size), size)
+}
+
+// reserveSize has room for the largest index twice, because a prune writes a repository's new index before it deletes the
+// old one, and a backup that fills the destination adds to the index.
+func reserveSize(ctx context.Context, s sitebackup.ObjectStore) (int64, error) {
+	indexBytes := map[string]int64{}
+	var largest int64
+	err := s.List(ctx, sitebackup.RepositoriesDir, func(o sitebackup.Object) error {
+		if repository, _, isIndex := strings.Cut(o.Name, "/index/"); isIndex {
+			indexBytes[repository] += o.Bytes
+			largest = max(largest, indexBytes[repository])
+		}
+		return nil
+	})
+	return (2*largest/reserveStep + 1) * reserveStep, err
 }
 
 // WithReserve calls write. If the destination is full, it deletes the reserve and calls write again.

@@ -36,7 +36,7 @@ func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, erro
 			return nil, err
 		}
 	}
-	marker, err := catalog.ReadMarker(ctx, m.store)
+	marker, err := catalog.ReadMarkerOrCopy(ctx, m.store)
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/sitebackup/access"
 	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
@@ -30,6 +33,8 @@ type backupRun struct {
 	// lastSet is the newest set before this one.
 	lastSet sitebackup.Set
 	isRetry bool
+	// atStart has the volumes from before the run began.
+	atStart []*volume
 	// cephFailure is the error of a job that could not reach Ceph.
 	cephFailure atomic.Pointer[error]
 }
@@ -38,7 +43,7 @@ type backupRun struct {
 func stagingDir(stateDir string) string { return filepath.Join(stateDir, "tmp", "backup-site") }
 
 func (c *coordinator) create(ctx context.Context, scheduled bool) (sitebackup.Run, error) {
-	return c.start(ctx, operation.Backup, scheduled, func(ctx context.Context, s session) (string, work, error) {
+	run, err := c.start(ctx, operation.Backup, scheduled, func(ctx context.Context, s session) (string, work, error) {
 		sets, err := s.Sets(ctx)
 		if err != nil {
 			return "", nil, err
@@ -52,9 +57,17 @@ func (c *coordinator) create(ctx context.Context, scheduled bool) (sitebackup.Ru
 			}
 		}
 		state, _, err := c.runs.state()
+		if err != nil {
+			return "", nil, err
+		}
 		b.isRetry = !state.BackupRetry.IsZero()
+		b.atStart, err = c.holds.holdVolumes(ctx, c.source)
 		return newSetID(time.Now(), sets, state.Backup), b.run, err
 	})
+	if err != nil {
+		c.sweepHolds(ctx)
+	}
+	return run, err
 }
 
 // newSetID skips the IDs that are taken, because a clock can go back and two runs can start within a second.
@@ -71,13 +84,18 @@ func newSetID(now time.Time, sets []sitebackup.SetInfo, last *sitebackup.Run) st
 const (
 	retentionProblem = "old sets were not removed: "
 	supplyProblem    = "the backup lacks these items of the supply: "
+	hostsProblem     = "the backup lacks configuration files of these hosts: "
 )
+
+var runProblemPrefixes = []string{retentionProblem, supplyProblem, hostsProblem}
 
 func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (problems []string, err error) {
 	b.progress = p
 	b.set.ID, b.set.Cluster, b.set.Scheduled, b.set.Started = run.ID, run.Cluster, run.Scheduled, run.Started
 	defer b.summary.refresh(ctx)
-	if err = b.writeSet(ctx); err != nil && !errors.Is(err, sitebackup.ErrFull) {
+	err = b.writeSet(ctx)
+	b.settleHolds(ctx, err == nil)
+	if err != nil && !errors.Is(err, sitebackup.ErrFull) {
 		return nil, err
 	}
 	full := err != nil
@@ -86,6 +104,10 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 	}
 	if missing := b.set.MissingSupply; len(missing) > 0 {
 		problems = append(problems, supplyProblem+strings.Join(missing, ", ")+": add them again with `controld supply add`, or remove them with `controld supply remove`")
+	}
+	if len(b.set.MissingHosts) > 0 {
+		hosts := strings.Join(slices.Sorted(maps.Keys(b.set.MissingHosts)), ", ")
+		problems = append(problems, fmt.Sprintf("%s%s: `controld backup list %s` gives the reasons", hostsProblem, hosts, b.set.ID))
 	}
 	var failedBases []string
 	for _, v := range b.set.Volumes {
@@ -107,6 +129,20 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 	return problems, err
 }
 
+// settleHolds leaves the holds of a stopped run to its repetition or cancellation.
+func (b *backupRun) settleHolds(ctx context.Context, setWritten bool) {
+	if ctx.Err() != nil {
+		return
+	}
+	var written []sitebackup.Volume
+	if setWritten {
+		written = b.set.Volumes
+	}
+	if err := b.holds.settle(ctx, b.source, written); err != nil {
+		b.log.Warn("cannot release the volumes that the backup held; retrying", "error", err)
+	}
+}
+
 // scheduleRetry has a scheduled backup repeated once after a new failure. Each attempt pauses all volumes and displaces
 // an older partial set, so a lasting failure is not retried.
 func (b *backupRun) scheduleRetry(ctx context.Context) {
@@ -120,12 +156,15 @@ func (b *backupRun) scheduleRetry(ctx context.Context) {
 	}
 }
 
-// failuresOf returns the items of the supply and the UIDs of the PVCs that make a set partial.
+// failuresOf returns the items of the supply, the hosts and the volumes that make a set partial.
 func failuresOf(set sitebackup.Set) []string {
 	names := slices.Clone(set.MissingSupply)
+	for host := range set.MissingHosts {
+		names = append(names, "host "+host)
+	}
 	for _, v := range set.Volumes {
 		if v.Outcome == sitebackup.Failed {
-			names = append(names, v.UID)
+			names = append(names, cmp.Or(v.UID, v.Key()))
 		}
 	}
 	return names
@@ -136,6 +175,9 @@ func (b *backupRun) writeSet(ctx context.Context) error {
 		return fmt.Errorf("remove interrupted uploads: %w", err)
 	}
 	if err := access.EnsureReserve(ctx, b.session.Store); err != nil {
+		return err
+	}
+	if err := catalog.CopyMarker(ctx, b.session.Store); err != nil {
 		return err
 	}
 	dir := stagingDir(b.config.StateDir)
@@ -157,13 +199,12 @@ func (b *backupRun) writeSet(ctx context.Context) error {
 	if b.set.MissingSupply, err = b.source.stageState(ctx, dir); err != nil {
 		return err
 	}
-	in, err := b.source.inventory(ctx)
+	volumes, err := b.listVolumes(ctx)
 	if err != nil {
 		return err
 	}
 	report := b.progress.addPart(b.previous[catalog.Site].Bytes)
 	b.progress.setStep("backing up the volumes")
-	volumes := in.volumes()
 	if err := b.saveVolumes(ctx, volumes); err != nil {
 		return err
 	}
@@ -178,11 +219,64 @@ func (b *backupRun) writeSet(ctx context.Context) error {
 		return err
 	}
 	b.set.Finished = time.Now().UTC()
-	return b.session.WriteSet(ctx, b.set)
+	if err := b.session.WriteSet(ctx, b.set); err != nil {
+		return err
+	}
+	if err := access.EnsureReserve(ctx, b.session.Store); err != nil { // The indexes have grown. The next backup fails if this does.
+		b.log.Warn("cannot enlarge the reserve at the destination", "error", err)
+	}
+	return nil
+}
+
+// listVolumes returns the volumes of the set: those from the start of the run, and those that the snapshot may have gained since.
+func (b *backupRun) listVolumes(ctx context.Context) ([]*volume, error) {
+	volumes, err := b.holds.holdVolumes(ctx, b.source)
+	if err != nil {
+		return nil, err
+	}
+	listed := map[string]bool{}
+	for _, v := range volumes {
+		listed[v.UID] = true
+	}
+	for _, v := range b.atStart {
+		if v.UID == "" || listed[v.UID] {
+			continue
+		}
+		if v.Outcome == "" {
+			v.leaveOut(sitebackup.Failed, "the PVC and its PV were removed during the backup")
+		}
+		volumes = appendDeleted(volumes, v)
+	}
+	return volumes, nil
+}
+
+// reuseHostFiles takes the files of the hosts that are switched off on purpose from the previous set. They cannot have changed.
+func (b *backupRun) reuseHostFiles(ctx context.Context, dir string) error {
+	now, err := b.source.nodesAndPods()
+	if err != nil {
+		return err
+	}
+	previous := b.lastSet.Site
+	for host := range b.set.MissingHosts {
+		node := now.nodes[host]
+		if node == nil || !isDown(node) || !machine.OffOnPurpose(node) || previous.Snapshot == "" || b.lastSet.MissingHosts[host] != "" {
+			continue
+		}
+		files := path.Join(sitebackup.SiteHostsPath, host)
+		if err := b.session.Restic(previous.Repository).RestoreDir(ctx, previous.Snapshot, files, filepath.Join(dir, files)); err != nil {
+			b.log.Warn("cannot take the configuration of a switched-off host from the previous set", "host", host, "error", err)
+			continue
+		}
+		delete(b.set.MissingHosts, host)
+	}
+	return nil
 }
 
 func (b *backupRun) saveSite(ctx context.Context, name, dir string, report func(sitebackup.Progress)) (err error) {
 	if b.set.MissingHosts, err = b.source.stageHosts(ctx, dir); err != nil {
+		return err
+	}
+	if err := b.reuseHostFiles(ctx, dir); err != nil {
 		return err
 	}
 	for _, v := range b.set.Volumes {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,10 +29,11 @@ func TestVolumes_CephVolumeGoesToTheNodeOfItsPod(t *testing.T) {
 		pods map[string]corev1.PodPhase // by node
 		want string
 	}{
-		"unused":       {nil, "ready"},
-		"in use":       {map[string]corev1.PodPhase{"unready": corev1.PodRunning}, "unready"},
-		"node is down": {map[string]corev1.PodPhase{"down": corev1.PodRunning}, "ready"},
-		"pod waits":    {map[string]corev1.PodPhase{"ready": corev1.PodPending, "unready": corev1.PodRunning}, "unready"},
+		"unused":          {nil, "ready"},
+		"in use":          {map[string]corev1.PodPhase{"unready": corev1.PodRunning}, "unready"},
+		"node is down":    {map[string]corev1.PodPhase{"down": corev1.PodRunning}, "ready"},
+		"pod initializes": {map[string]corev1.PodPhase{"unready": corev1.PodPending}, "unready"},
+		"pod waits":       {map[string]corev1.PodPhase{"ready": corev1.PodPending, "unready": corev1.PodRunning}, "unready"},
 	} {
 		in := newInventory("data")
 		in.pvs["data"].Spec.CSI.Driver = cephapi.Driver
@@ -49,15 +51,23 @@ func TestVolumes_CephVolumeGoesToTheNodeOfItsPod(t *testing.T) {
 	}
 }
 
-func TestNextGroup_HasOneDriver(t *testing.T) {
-	in, pod := newInventory("a", "b", "c"), newPod("p", "a", "b", "c")
+func TestGroupOf_OnlyHooksConnectDriversAndNodes(t *testing.T) {
+	in, pod, remote := newInventory("a", "b", "c"), newPod("p", "a", "b", "c"), newPod("q", "a")
 	in.pvs["a"].Spec.CSI.Driver, in.pvs["c"].Spec.CSI.Driver, pod.Status.Phase = cephapi.Driver, cephapi.Driver, corev1.PodRunning
-	in.pods = []*podtable.Row{podtable.FromPod(pod)}
+	remote.Spec.NodeName, remote.Status.Phase = "n2", corev1.PodRunning
 	in.addCephClient("n1", corev1.ConditionTrue)
-	group, rest, _ := nextGroup(in.volumes(), in.pods)
-	wantEqual(t, "volumes on Ceph", len(group), 2)
-	group, _, uids := nextGroup(rest, in.pods)
-	wantEqual(t, "second job", group[0].Name+" of "+uids[0], "b of p")
+	in.addCephClient("n2", corev1.ConditionTrue)
+	in.pods = podtable.FromPods([]*corev1.Pod{pod, remote})
+	wantEqual(t, "jobs without hooks", describeFirstGroup(in), "PVC shop/a and shop/c on node n1 [p]")
+
+	pod.Annotations = map[string]string{"hook.backup.velero.io/command": "sync"}
+	remote.Annotations = map[string]string{"post.hook.backup.tripod.dev/command": "sync"}
+	in.pods = podtable.FromPods([]*corev1.Pod{pod, remote})
+	wantEqual(t, "jobs", describeFirstGroup(in), "PVC shop/a and shop/c on node n1 [p], PVC shop/b on node n1 [], node n2 [q]")
+
+	in.addCephClient("n2", corev1.ConditionUnknown)
+	wantEqual(t, "jobs while n2 is down", describeFirstGroup(in), "PVC shop/a and shop/c on node n1 [p], PVC shop/b on node n1 []")
+	wantText(t, in.hookNotes(in.volumes()[0]), "the hooks of pod shop/q were skipped, because its node is down")
 }
 
 // cephSite records the jobs of a run that may have only one at a time.
@@ -83,7 +93,7 @@ func (s *cephSite) nodesAndPods() (inventory, error) { return s.in, nil }
 
 func (s *cephSite) RunJob(_ context.Context, node string, job sitebackup.Job, _ func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
 	s.jobs = append(s.jobs, fmt.Sprintf("%s:%d%v", node, len(job.Backup.Volumes), job.Backup.PodUIDs))
-	return make([]sitebackup.VolumeResult, len(job.Backup.Volumes)), s.onJob(job)
+	return slices.Repeat([]sitebackup.VolumeResult{{Outcome: sitebackup.Failed}}, len(job.Backup.Volumes)), s.onJob(job)
 }
 
 func (s *cephSite) runPodOn(node string, claims ...string) {
@@ -105,9 +115,30 @@ func TestSaveVolumes_CephGroupFollowsItsPod(t *testing.T) {
 	s.in.addCephClient("n2", corev1.ConditionTrue)
 	s.runPodOn("n2", "a", "b")
 	s.onJob = func(sitebackup.Job) error { s.runPodOn("n1", "a"); return nil }
-	wantEqual(t, "jobs", s.save(volumes), "n2:2[p]")
-	wantText(t, volumes[0].Reason, "pod p uses it on node n1")
+	wantEqual(t, "jobs", s.save(volumes), "n2:2[p] n1:1[p]")
+	wantText(t, volumes[0].Reason, "the node gave no reason")
 	wantText(t, volumes[1].Reason, "the node gave no reason")
+}
+
+func TestSaveVolumes_RepeatsOnlyWhatAPodMayHaveDisturbed(t *testing.T) {
+	for _, c := range []struct {
+		name, handle string
+		jobErr       error
+		wantJobs     int
+	}{
+		{name: "a pod started", handle: "replicated/a", jobErr: sitebackup.ErrDisturbed, wantJobs: maxAttempts},
+		{name: "a hook failed", handle: "shared/a", jobErr: errors.New("the hook failed"), wantJobs: 1},
+		{name: "an upload from CephFS failed", handle: "shared/a", wantJobs: maxAttempts},
+		{name: "another upload failed", handle: "replicated/a", wantJobs: 1},
+	} {
+		s := newCephSite(t, "a")
+		s.in.pvs["a"].Spec.CSI.VolumeHandle = c.handle
+		s.onJob = func(sitebackup.Job) error { return c.jobErr }
+		volumes := s.in.volumes()
+		s.save(volumes)
+		wantEqual(t, c.name+": jobs", len(s.jobs), c.wantJobs)
+		wantEqual(t, c.name+": outcome", volumes[0].Outcome, sitebackup.Failed)
+	}
 }
 
 func TestCheckNotMoved_AllowsSharedVolumesAndNodesThatAreDown(t *testing.T) {

@@ -39,6 +39,8 @@ type source interface {
 	inventory(context.Context) (inventory, error)
 	// nodesAndPods returns only the nodes and pods of the inventory, from caches.
 	nodesAndPods() (inventory, error)
+	// claimUID returns "" if the PVC does not exist.
+	claimUID(context.Context, sitebackup.Claim) (string, error)
 	// stageState writes the cluster snapshot and the supply to dir, and returns the items of the supply that lack a blob.
 	stageState(ctx context.Context, dir string) ([]string, error)
 	// stageHosts writes the configuration files to dir, and returns the reason for each host that is missing.
@@ -56,6 +58,11 @@ type coordinator struct {
 	open    func(context.Context, sitebackup.Access) (session, error)
 	pruning *sync.RWMutex
 	tasks   taskSlot
+
+	holds    *Holds
+	barriers barriers
+	// attemptDelay is the pause before a volume's job is repeated.
+	attemptDelay time.Duration
 }
 
 // work is the long part of a run. Its problems do not fail the run.
@@ -120,7 +127,7 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 	reporter.Wait()
 	err = t.explain(err)
 	defer t.finish(err)
-	run.Progress = p.total(0)
+	run.Progress = p.total(time.Since(started))
 	run = finished(run, problems, err)
 	level := slog.LevelInfo
 	if run.Error != "" || len(problems) > 0 {
@@ -137,7 +144,8 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 	}
 }
 
-// cancel ends the running task. Unless that is a verification or a deletion, it also withdraws the repetition of a backup.
+// cancel ends the running task. Unless that is a verification or a deletion, it also withdraws the repetition of a backup,
+// and releases the held volumes.
 func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) (result sitebackup.CancelResult, _ error) {
 	for {
 		if t := c.tasks.running(); t != nil {
@@ -159,7 +167,10 @@ func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) (result siteba
 			idle = true
 			ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 			defer cancel()
-			result.RepetitionWithdrawn, err = c.runs.withdrawRepetition(ctx)
+			if result.RepetitionWithdrawn, err = c.runs.withdrawRepetition(ctx); err != nil {
+				return err
+			}
+			result.VolumesReleased, err = c.holds.releaseAll(ctx)
 			return err
 		})
 		if idle {
@@ -198,6 +209,11 @@ func (c *coordinator) lead(ctx context.Context) error {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { c.summary.maintain(ctx) })
+	background.Go(func() {
+		for running := true; running; running = delay.Sleep(ctx, holdSweepInterval) {
+			c.sweepHolds(ctx)
+		}
+	})
 	plan := newSchedule(c.config)
 	// After a power-on, the nodes need time to start before a missed backup is made.
 	notBefore := time.Now().Add(min(plan.backupInterval/10, 5*time.Minute))

@@ -150,7 +150,9 @@ func TestRuns_InterruptedBackupIsRepeatedWithBackoff(t *testing.T) {
 	}
 	restored := runs
 	restored.ClusterID = func() uint64 { return 2 }
-	wantEqual(t, "due in a restored cluster", dueAfter(restored, maxRetryDelay), false)
+	s, _, err := restored.state()
+	must(t, err)
+	wantEqual(t, "due in a restored cluster", schedule{}.backupDue(s, time.Now().Add(maxRetryDelay)), false)
 	run, err := runs.Begin(ctx, operation.Backup, "last", false)
 	must(t, errors.Join(err, runs.save(ctx, operation.Backup, finished(run, nil, nil))))
 	wantEqual(t, "due after a finished backup", dueAfter(runs, maxRetryDelay), false)

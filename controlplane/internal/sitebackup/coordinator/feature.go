@@ -32,13 +32,16 @@ func Feature(site Site, destination *access.Manager) feature.Feature {
 	runs, log := Runs{Records: site.Records, Operations: site.Operations, ClusterID: site.Raft.ClusterID}, site.Log.With("component", "sitebackup")
 	c := &coordinator{
 		config: site.Config, version: site.Version, log: log, runs: runs, source: site, open: open, pruning: &destination.Pruning,
-		summary: &summary{runs: runs, source: site, open: open, log: log},
+		summary: &summary{runs: runs, source: site, open: open, log: log}, holds: site.Holds, attemptDelay: defaultAttemptDelay,
 	}
 	r := reporter{runs: runs, schedule: newSchedule(site.Config), destination: destination.Destination()}
 	f := feature.Feature{
 		Tasks:  []feature.Task{{Name: "backup cleanup", Run: c.removeStaged}},
 		Routes: routes(site, c, r), Metrics: []prometheus.Collector{r},
 		Operations: feature.Operations{operation.Backup: nil, operation.BackupVerify: nil},
+	}
+	if !site.Identity.Alone {
+		f.Check = site.checkDestinations(r.destination)
 	}
 	if !site.Config.HasBackupDestination() || site.Identity.Alone {
 		return f
@@ -76,6 +79,7 @@ func routes(site Site, c *coordinator, r reporter) []hostapi.Handler {
 		hostapi.Handle(sitebackup.DeleteRoute, feature.OnLeader(site.Peer, sitebackup.DeleteRoute, deleteTimeout, hostapi.NoResponse(c.delete))),
 		hostapi.Handle(sitebackup.ListRoute, hostapi.NoRequest(c.list)),
 		hostapi.Handle(sitebackup.StatusRoute, func(context.Context, hostapi.None) (sitebackup.Status, error) { return r.status() }),
+		hostapi.Handle(sitebackup.BarrierRoute, c.barriers.serve),
 		hostapi.Handle(sitebackup.PeerConfigFilesRoute, hostapi.NoRequest(site.configFiles)),
 	}
 }

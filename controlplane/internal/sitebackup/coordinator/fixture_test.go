@@ -89,7 +89,7 @@ func newFixture(t *testing.T) *fixture {
 	runs, log := Runs{Records: newRecords(), ClusterID: func() uint64 { return 1 }}, slog.New(slog.DiscardHandler)
 	f.coordinator = &coordinator{
 		config: peer.Config{StateDir: t.TempDir(), BackupKeep: 1}, log: log, runs: runs, source: f, open: open, pruning: &sync.RWMutex{},
-		summary: &summary{runs: runs, source: f, open: open, log: log},
+		summary: &summary{runs: runs, source: f, open: open, log: log}, holds: &Holds{runs: runs},
 	}
 	f.resign = f.tasks.open(t.Context())
 	t.Cleanup(f.resign)
@@ -110,6 +110,10 @@ func (f *fixture) put(name, content string) {
 func (*fixture) inventory(context.Context) (inventory, error)                  { return newInventory("data"), nil }
 func (*fixture) nodesAndPods() (inventory, error)                              { return inventory{}, nil }
 func (*fixture) stageHosts(context.Context, string) (map[string]string, error) { return nil, nil }
+
+func (*fixture) claimUID(_ context.Context, claim sitebackup.Claim) (string, error) {
+	return claim.Name, nil
+}
 
 func (f *fixture) stageState(_ context.Context, dir string) ([]string, error) {
 	return f.missingSupply, os.WriteFile(filepath.Join(dir, sitebackup.SiteSnapshotPath), []byte("state"), 0o600)

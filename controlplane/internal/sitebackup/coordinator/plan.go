@@ -24,6 +24,8 @@ type inventory struct {
 	namespaces map[string]metav1.ObjectMeta
 	nodes      map[string]*corev1.Node
 	pods       []*podtable.Row
+	// deletedClaims stands in for the PVCs whose volumes are held for a backup. Only a backup's inventory has them.
+	deletedClaims []corev1.PersistentVolumeClaim
 }
 
 // volume is an entry of a new set. Its Outcome is empty if its node has yet to back it up.
@@ -33,6 +35,11 @@ type volume struct {
 	capture sitebackup.CaptureVolume
 	// lacksData is set for a Pending PVC that was restored from a set without its data.
 	lacksData bool
+	// claimDeleted means that pods which name the PVC use another volume, or none.
+	claimDeleted bool
+	// attempts counts the volume's jobs. notes goes into the reason if the volume is saved.
+	attempts int
+	notes    []string
 }
 
 func (v *volume) leaveOut(outcome sitebackup.Outcome, reason string) {
@@ -52,18 +59,49 @@ func (in inventory) volumes() (all []*volume) {
 	for i := range in.claims {
 		all = append(all, in.classify(&in.claims[i]))
 	}
+	for i := range in.deletedClaims {
+		v := in.classify(&in.deletedClaims[i])
+		v.claimDeleted = true
+		all = appendDeleted(all, v)
+	}
 	for _, pod := range in.pods {
-		for _, inline := range pod.Volumes {
-			if inline.PersistentVolumeClaim != nil || pod.Terminal() || !mayHoldData(pod.Pod(), inline) || in.optsOut(pod.Pod().ObjectMeta) {
-				continue
-			}
-			v := &volume{Volume: sitebackup.Volume{Claim: sitebackup.Claim{Namespace: pod.Namespace, Name: pod.Name + ":" + inline.Name}}}
-			v.leaveOut(sitebackup.Unsupported, fmt.Sprintf(unsupportedReason, "pod"))
-			all = append(all, v)
-		}
+		all = append(all, in.inlineVolumes(pod)...)
 	}
 	slices.SortFunc(all, func(a, b *volume) int { return cmp.Compare(a.Key(), b.Key()) })
 	return all
+}
+
+// appendDeleted gives the volume of a deleted PVC another name if a new PVC has taken its own, so that both can be restored.
+func appendDeleted(volumes []*volume, deleted *volume) []*volume {
+	if slices.ContainsFunc(volumes, func(v *volume) bool { return v.Claim == deleted.Claim }) {
+		deleted.Name = fmt.Sprintf("%.230s-deleted-%.8s", deleted.Name, deleted.UID)
+	}
+	return append(volumes, deleted)
+}
+
+// inlineVolumes returns a pod's volumes without a PVC that it has asked to be saved, or that may hold data.
+func (in inventory) inlineVolumes(pod *podtable.Row) (volumes []*volume) {
+	if pod.Terminal() {
+		return nil
+	}
+	add := func(name string, outcome sitebackup.Outcome, reason string) {
+		if in.optsOut(pod.Pod().ObjectMeta) {
+			return
+		}
+		v := &volume{Volume: sitebackup.Volume{Claim: sitebackup.Claim{Namespace: pod.Namespace, Name: pod.Name + ":" + name}}}
+		v.leaveOut(outcome, reason)
+		volumes = append(volumes, v)
+	}
+	requested := requestedVolumes(pod)
+	for _, name := range requested {
+		add(name, sitebackup.Failed, requestedReason)
+	}
+	for _, inline := range pod.Volumes {
+		if inline.PersistentVolumeClaim == nil && !slices.Contains(requested, inline.Name) && mayHoldData(pod.Pod(), inline) {
+			add(inline.Name, sitebackup.Unsupported, fmt.Sprintf(unsupportedReason, "pod"))
+		}
+	}
+	return volumes
 }
 
 func (in inventory) classify(claim *corev1.PersistentVolumeClaim) *volume {
@@ -133,29 +171,7 @@ func nodeOf(pv *corev1.PersistentVolume) string {
 }
 
 func (v *volume) usedBy(pod *podtable.Row) bool {
-	return pod.Namespace == v.Namespace && slices.ContainsFunc(pod.Volumes, func(used corev1.Volume) bool {
+	return pod.Namespace == v.Namespace && !v.claimDeleted && slices.ContainsFunc(pod.Volumes, func(used corev1.Volume) bool {
 		return used.PersistentVolumeClaim != nil && used.PersistentVolumeClaim.ClaimName == v.Name || used.Ephemeral != nil && pod.Name+"-"+used.Name == v.Name
 	})
-}
-
-// nextGroup splits off the first volume, with all volumes of its node and driver that pods connect to it, and names
-// those pods.
-func nextGroup(volumes []*volume, pods []*podtable.Row) (group, rest []*volume, podUIDs []string) {
-	group, rest = []*volume{volumes[0]}, slices.Clone(volumes[1:])
-	for i := 0; i < len(group); i++ {
-		for _, pod := range pods {
-			if pod.NodeName != group[i].Node || pod.Terminal() || !group[i].usedBy(pod) || slices.Contains(podUIDs, string(pod.UID)) {
-				continue
-			}
-			podUIDs = append(podUIDs, string(pod.UID))
-			joins := func(v *volume) bool { return v.Node == group[0].Node && v.driver == group[0].driver && v.usedBy(pod) }
-			for _, v := range rest {
-				if joins(v) {
-					group = append(group, v)
-				}
-			}
-			rest = slices.DeleteFunc(rest, joins)
-		}
-	}
-	return group, rest, podUIDs
 }

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -55,14 +56,22 @@ func TestVolumes_Outcomes(t *testing.T) {
 	}
 }
 
-func TestNextGroup_FollowsSharedVolumes(t *testing.T) {
+func TestGroupOf_FollowsSharedVolumes(t *testing.T) {
 	pods := []*corev1.Pod{newPod("p", "b", "c"), newPod("q", "a", "c"), newPod("ended", "a", "d"), newPod("foreign", "a", "d")}
 	pods[0].Spec.Volumes = append(pods[0].Spec.Volumes, corev1.Volume{Name: "tmp", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}})
 	pods[2].Status.Phase, pods[3].Namespace = corev1.PodSucceeded, "other"
-	group, rest, uids := nextGroup(newInventory("a", "b", "c", "d", "p-tmp").volumes(), podtable.FromPods(pods))
-	wantEqual(t, "pods", fmt.Sprint(uids), "[q p]")
-	wantEqual(t, "sizes", [2]int{len(group), len(rest)}, [2]int{4, 1})
-	wantEqual(t, "remaining volume", rest[0].Name, "d")
+	in := newInventory("a", "b", "c", "d", "p-tmp")
+	in.pods = podtable.FromPods(pods)
+	wantEqual(t, "jobs", describeFirstGroup(in), "PVC shop/a and shop/c and shop/b and shop/p-tmp on node n1 [q p]")
+}
+
+func describeFirstGroup(in inventory) string {
+	volumes := in.volumes()
+	var jobs []string
+	for _, job := range in.groupOf(volumes[0], volumes).jobs() {
+		jobs = append(jobs, fmt.Sprint(job, " ", job.podUIDs))
+	}
+	return strings.Join(jobs, ", ")
 }
 
 func TestVolumes_ListsInlineVolumesThatMayHoldData(t *testing.T) {

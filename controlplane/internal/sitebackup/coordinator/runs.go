@@ -39,15 +39,16 @@ func isRunning(run *sitebackup.Run) bool { return run != nil && run.Phase == sit
 
 func (r Runs) cluster() string { return fmt.Sprintf("%016x", r.ClusterID()) }
 
-// state omits the unfinished runs of another cluster: the snapshot in a set always shows that set's backup as running.
+// state omits the runs of another cluster. After a restore, they describe the time of the snapshot, and the snapshot in a set
+// always shows that set's backup as running.
 func (r Runs) state() (s sitebackup.State, version records.Version, err error) {
 	version, err = r.Records.Get(sitebackup.StateKey, &s)
 	for _, kind := range runKinds {
-		if run := runOf(&s, kind); isRunning(*run) && (*run).Cluster != r.cluster() {
+		if run := runOf(&s, kind); *run != nil && (*run).Cluster != r.cluster() {
 			*run = nil
 		}
 	}
-	if s.Backup == nil || s.Backup.Cluster != r.cluster() {
+	if s.Backup == nil {
 		s.BackupInterruptions = 0
 	}
 	return s, version, err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
@@ -31,6 +32,8 @@ type Site struct {
 	Origin func() etcddb.Origin
 	// ConfigPath is this peer's configuration file. It may be empty.
 	ConfigPath string
+	// Holds is shared with the provisioner.
+	Holds *Holds
 }
 
 func (s Site) nodesAndPods() (inventory, error) {
@@ -66,6 +69,21 @@ func (s Site) inventory(ctx context.Context) (inventory, error) {
 		in.namespaces[namespace.Name] = namespace.ObjectMeta
 	}
 	return in, nil
+}
+
+func (s Site) claimUID(ctx context.Context, claim sitebackup.Claim) (string, error) {
+	kube, err := s.API.Client()
+	if err != nil {
+		return "", err
+	}
+	current, err := kube.CoreV1().PersistentVolumeClaims(claim.Namespace).Get(ctx, claim.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return string(current.UID), nil
 }
 
 func (s Site) stageState(ctx context.Context, dir string) ([]string, error) {

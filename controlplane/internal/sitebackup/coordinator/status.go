@@ -84,8 +84,13 @@ func runProblem(noun string, last *sitebackup.Run, from time.Time, interval time
 		return "the last " + noun + " failed: " + last.Error
 	case isLate(from, interval, time.Now()):
 		return "no " + noun + " has finished since " + from.Format(time.RFC3339)
-	case last != nil && len(last.Problems) > 0 && (strings.HasPrefix(last.Problems[0], retentionProblem) || strings.HasPrefix(last.Problems[0], supplyProblem)):
-		return last.Problems[0]
+	case last == nil:
+		return ""
+	}
+	for _, problem := range last.Problems {
+		if slices.ContainsFunc(runProblemPrefixes, func(prefix string) bool { return strings.HasPrefix(problem, prefix) }) {
+			return problem
+		}
 	}
 	return ""
 }

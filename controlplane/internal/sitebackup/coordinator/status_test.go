@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
@@ -40,6 +41,17 @@ func TestStatus_PrefersOwnSetToThatOfALaterPVCWithTheSameName(t *testing.T) {
 		"later": {Claim: claim, UID: "later", LastGoodSet: "later", LastGood: time.Unix(2, 0)},
 	}))
 	wantText(t, f.reporter().warnings()[0].NextStep, "restore own")
+}
+
+func TestWarnings_OmitTheFailedBackupOfARestoredSnapshot(t *testing.T) {
+	f := newFixtureWithoutRestic(t)
+	run, err := f.runs.Begin(t.Context(), operation.Backup, "a", false)
+	must(t, err)
+	must(t, f.runs.save(t.Context(), operation.Backup, finished(run, nil, sitebackup.ErrFull)))
+	r := f.reporter()
+	wantText(t, r.warnings(), "the last backup failed")
+	r.runs.ClusterID = func() uint64 { return f.runs.ClusterID() + 1 }
+	wantEqual(t, "warnings after a restore", len(r.warnings()), 0)
 }
 
 func TestWarnings_NameAMissingTakeOverBeforeABackupFails(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -151,14 +150,5 @@ func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.
 			delete(changes, v.Key())
 		}
 	}
-	for keys := range slices.Chunk(slices.Sorted(maps.Keys(changes)), 100) {
-		batch := map[string]any{}
-		for _, key := range keys {
-			batch[sitebackup.VolumesPrefix+key] = changes[key]
-		}
-		if err := m.runs.Records.Write(ctx, batch); err != nil {
-			return err
-		}
-	}
-	return nil
+	return writeInBatches(ctx, m.runs.Records, sitebackup.VolumesPrefix, changes)
 }

@@ -40,6 +40,8 @@ type Manager struct {
 	client  func() (kubernetes.Interface, error)
 	sets    setReader
 	log     *slog.Logger
+	// otherLeader is feature.Peer.OtherLeader.
+	otherLeader func(time.Duration) (hostapi.Target, string)
 
 	// commands serializes the requests and the cleanup.
 	commands sync.Mutex
@@ -54,7 +56,7 @@ type Manager struct {
 
 // New returns a Manager. It starts nothing.
 func New(p *feature.Peer, a *access.Manager) *Manager {
-	return &Manager{peer: p, records: p.Records, client: p.API.Client, sets: destinationReader{a}, log: p.Log}
+	return &Manager{peer: p, records: p.Records, client: p.API.Client, sets: destinationReader{a}, log: p.Log, otherLeader: p.OtherLeader}
 }
 
 // Feature returns the routes, the leader's task, the operation and the warnings.

@@ -299,7 +299,14 @@ func TestWarnings_ReportMissingStorageClass(t *testing.T) {
 }
 
 func TestServeSnapshot_ReportsALateError(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc((&Manager{sets: fakeSets{}}).serveSnapshot))
+	// The follower has no sets of its own, because it must not read what the leader may be pruning.
+	leads := func(time.Duration) (hostapi.Target, string) { return nil, "" }
+	leader := httptest.NewServer(http.HandlerFunc((&Manager{sets: fakeSets{}, otherLeader: leads}).serveSnapshot))
+	defer leader.Close()
+	follows := func(time.Duration) (hostapi.Target, string) {
+		return hostapi.Endpoint{Client: leader.Client(), URL: leader.URL}, "leader"
+	}
+	server := httptest.NewServer(http.HandlerFunc((&Manager{otherLeader: follows}).serveSnapshot))
 	defer server.Close()
 	response, err := hostapi.Open(t.Context(), hostapi.Endpoint{Client: server.Client(), URL: server.URL}, sitebackup.SnapshotRoute, sitebackup.SetQuery{Set: "one"})
 	if err != nil {

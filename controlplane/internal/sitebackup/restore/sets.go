@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/sitebackup/access"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
@@ -68,6 +70,19 @@ func (m *Manager) findSet(ctx context.Context, query sitebackup.SetQuery) (found
 	return found, err
 }
 
+// dumpSnapshot reads on the leader, because a prune there can delete the packs that another peer is reading.
+func (m *Manager) dumpSnapshot(ctx context.Context, id string, w io.Writer) error {
+	leader, _ := m.otherLeader(requestTimeout)
+	if leader == nil {
+		return m.sets.dumpSnapshot(ctx, id, w)
+	}
+	err := sitebackup.DumpSnapshot(ctx, leader, id, w)
+	if errors.Is(err, hostapi.ErrUnsupported) { // The leader has not been upgraded yet.
+		return m.sets.dumpSnapshot(ctx, id, w)
+	}
+	return err
+}
+
 func (m *Manager) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	query, err := sitebackup.SnapshotRoute.Decode(r)
 	if err != nil {
@@ -76,7 +91,7 @@ func (m *Manager) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Trailer", sitebackup.ErrorTrailer)
 	w.WriteHeader(http.StatusOK)
-	if err := m.sets.dumpSnapshot(r.Context(), query.Set, w); err != nil {
+	if err := m.dumpSnapshot(r.Context(), query.Set, w); err != nil {
 		w.Header().Set(sitebackup.ErrorTrailer, fmt.Sprintf("%.1000s", err))
 	}
 }
