@@ -33,11 +33,16 @@ type testNode struct {
 	gatewayURL string
 	// intercept, if set, answers instead of the gateway.
 	intercept http.HandlerFunc
+	barrier   http.Handler
 }
 
 func startNode(t *testing.T) *testNode {
 	n := &testNode{fakeHost: newFakeHost(t), gateway: gateway.New(destinationtest.Directory(t), 0)}
 	peer := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == sitebackup.BarrierRoute.Path {
+			n.barrier.ServeHTTP(w, r)
+			return
+		}
 		if n.intercept != nil {
 			n.intercept(w, r)
 			return
