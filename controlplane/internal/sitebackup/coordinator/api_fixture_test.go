@@ -27,7 +27,6 @@ import (
 
 // lastingLeases grants leases that do not expire.
 type lastingLeases struct {
-	store.Leaser
 	proposer store.Proposer
 	last     atomic.Int64
 }
@@ -36,6 +35,17 @@ func (l *lastingLeases) Grant(ctx context.Context, _, ttl int64) (*pb.LeaseGrant
 	request := &pb.LeaseGrantRequest{ID: l.last.Add(1), TTL: ttl}
 	_, err := l.proposer.Propose(ctx, &pb.InternalRaftRequest{LeaseGrant: request})
 	return &pb.LeaseGrantResponse{ID: request.ID, TTL: ttl}, err
+}
+
+func (l *lastingLeases) Revoke(ctx context.Context, id int64) (*pb.LeaseRevokeResponse, error) {
+	_, err := l.proposer.Propose(ctx, &pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: id}})
+	return &pb.LeaseRevokeResponse{}, err
+}
+
+func (*lastingLeases) KeepAlive(context.Context, int64) (ttl int64, _ error) { return 3600, nil }
+
+func (*lastingLeases) TimeToLive(context.Context, int64) (granted, remaining int64, _ error) {
+	return 3600, 3600, nil
 }
 
 // onePeer is the etcd cluster of the API server.
