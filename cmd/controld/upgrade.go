@@ -101,7 +101,6 @@ while --check also downloads the packages to the hosts and checks them.`,
 				resume := upgrade.CommandRequest{Command: "resume", Skip: q.Skip}
 				return confirmAndWatchUpgrade(c, upgrade.CommandRoute, resume, "This resumes the unfinished upgrade or rollback.")
 			}
-			noteEndedRollback(c, p.Plan)
 			q.Reboot = q.System && !noReboot
 			if !c.Flags().Changed("drain") {
 				q.Drain = q.Reboot
@@ -113,7 +112,7 @@ while --check also downloads the packages to the hosts and checks them.`,
 		},
 	})
 	f := c.Flags()
-	f.StringVar(&q.To, "to", "", "package version to install (default: the highest in the supply)")
+	f.StringVar(&q.To, "to", "", "package version to install (default: the highest in the supply, unless it was rolled back)")
 	f.BoolVar(&q.Check, "check", false, "run only the preflight check")
 	f.BoolVar(&q.Drain, "drain", false, "cordon and drain each node before it is upgraded (default: only if hosts are rebooted)")
 	f.BoolVar(&q.System, "system", false, "upgrade the operating system packages instead of Tripod, and reboot each host that changes")
@@ -181,16 +180,6 @@ that it has now.`,
 			return confirmAndWatchUpgrade(c, upgrade.CommandRoute, upgrade.CommandRequest{Command: "cancel"}, "This ends the upgrade, and may leave the hosts with different versions.")
 		},
 	})
-}
-
-// noteEndedRollback explains `controld upgrade` without flags, with which the operator may only want to watch a
-// rollback that has ended in the meantime.
-func noteEndedRollback(c *cobra.Command, last upgrade.Plan) {
-	if !last.Back || slices.ContainsFunc([]string{"to", "system", "check"}, c.Flags().Changed) {
-		return
-	}
-	last.Back = false // Describe the upgrade, not its rollback.
-	fmt.Fprintf(c.ErrOrStderr(), "note: the rollback of %s has ended; this command starts a new upgrade to the highest version in the supply\n", describeUpgradeTarget(last))
 }
 
 // flagsMatchRunningUpgrade reports whether the given flags match those of the upgrade in progress.
@@ -282,7 +271,7 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) (upgra
 			progress.ShowDetail(p.Waits[0])
 		}
 		if !progress.Pause(ctx) {
-			return p, errors.New("the upgrade continues in the background: `controld upgrade status` shows its progress, and `controld upgrade pause` stops it")
+			return p, stoppedWatchingError(p.Plan)
 		}
 		if now, err := getUpgrade(ctx, p.ID); err != nil {
 			p.Waits = []string{"waiting for controld on this host to respond: " + err.Error()}
@@ -295,6 +284,18 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) (upgra
 	outcome := p.Plan
 	outcome.Notes = slices.DeleteFunc(slices.Clone(p.Notes), func(n string) bool { return noted[n] })
 	return p, printOutcome(out, outcome)
+}
+
+// stoppedWatchingError says what continues after the command was interrupted.
+func stoppedWatchingError(p upgrade.Plan) error {
+	if p.Check {
+		return errors.New("the preflight check continues in the background, and ends by itself: it installs nothing and reboots no host")
+	}
+	subject := "upgrade"
+	if p.Back {
+		subject = "rollback"
+	}
+	return fmt.Errorf("the %s continues in the background: `controld upgrade status` shows its progress, and `controld upgrade pause` stops it", subject)
 }
 
 var errUpgradeStopped = errors.New("the upgrade has stopped")

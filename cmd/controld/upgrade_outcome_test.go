@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -21,22 +23,17 @@ func TestPrintOutcome_ReportsHostsUnchangedOnlyWithoutRestore(t *testing.T) {
 	}
 }
 
-func TestUpgrade_AfterRollbackAsksOnlyOnATerminal(t *testing.T) {
-	for name, tc := range map[string]struct {
-		rolledBack          bool
-		flags, answer       string
-		wantStart, wantNote bool
-	}{
-		"declined":         {rolledBack: true, answer: "\n", wantNote: true},
-		"confirmed":        {rolledBack: true, answer: "y\n", wantStart: true, wantNote: true},
-		"script":           {rolledBack: true, wantStart: true, wantNote: true},
-		"explicit version": {rolledBack: true, answer: "y\n", flags: "--to 2", wantStart: true},
-		"no rollback":      {answer: "y\n", wantStart: true},
+func TestWatchUpgrade_InterruptSaysWhatContinues(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for want, plan := range map[string]upgrade.Plan{
+		"the preflight check continues": {ID: "1", Stage: upgrade.Preflight, Request: upgrade.Request{Check: true, System: true}},
+		"the upgrade continues":         {ID: "1", Stage: upgrade.Preflight},
+		"the rollback continues":        {ID: "1-back", Stage: upgrade.Install, Back: true},
 	} {
-		daemon := &fakeDaemon{plan: upgrade.Plan{ID: "1", Request: upgrade.Request{To: "2"}, Stage: upgrade.Done, Back: tc.rolledBack}}
-		got := daemon.run(t, "upgrade "+tc.flags, tc.answer)
-		if (got.Err == nil) != tc.wantStart || daemon.changed.Load() != tc.wantStart || strings.Contains(got.Stderr, "rollback of 2") != tc.wantNote {
-			t.Errorf("%s: got %+v, want %+v", name, got, tc)
+		_, err := watchUpgrade(ctx, io.Discard, upgrade.Progress{Plan: plan})
+		if got := fmt.Sprint(err); !strings.Contains(got, want) || strings.Contains(got, "upgrade pause") == plan.Check {
+			t.Errorf("got %q, want %q, and the advice to pause only if hosts are changed", got, want)
 		}
 	}
 }

@@ -236,6 +236,9 @@ func (k *Coordinator) storeNewPlan(ctx context.Context, q Request) (Plan, error)
 		if err != nil {
 			return p, err
 		}
+		if p, err = p.rememberRollback(previous, q); err != nil {
+			return p, err
+		}
 		return k.withEmulationNote(p, c)
 	})
 }
@@ -387,6 +390,7 @@ type stageState struct {
 	drainSimulated          bool
 	cephAskedAt             time.Time
 	cephRefusal             error
+	lockRefusal             string
 }
 
 func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more bool, err error) {
@@ -402,7 +406,7 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 	if id := p.taskID(); id != t.taskID {
 		*t = stageState{taskID: id, startedAt: time.Now(), healthySince: time.Now()}
 	}
-	s := Observation{Waited: time.Since(t.startedAt)}
+	s := Observation{Waited: time.Since(t.startedAt), lockRefusal: t.lockRefusal}
 	if s.Failure = k.runStage(ctx, p, &s, t); !p.Runs() {
 		return false, s.Failure
 	}
@@ -415,8 +419,13 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 	values := map[string]any{}
 	var lock []records.Version
 	if s.Failure == nil && next.Runs() && !next.Held {
-		if lock, err = k.prepareLock(ctx, p, next, s, values); err != nil {
-			next.Held, waits = true, []string{err.Error()}
+		hadToWait := t.lockRefusal != ""
+		t.lockRefusal = ""
+		if lock, err = k.prepareLock(ctx, p, next, s, values); err == nil && hadToWait {
+			t.startedAt = time.Now() // The host gets its full time for the task.
+		} else if err != nil {
+			t.lockRefusal = err.Error()
+			next.Held, waits = true, []string{t.lockRefusal}
 			next = next.noteWithdrawnTask(p)
 			if p.Held && next.Then == "pause" {
 				next = next.applyPendingCommand()

@@ -95,6 +95,23 @@ func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, e
 	return p, nil
 }
 
+// rememberRollback carries the last version that was rolled back from the previous plan to the new plan p. It fails if p
+// would install that version only because it is the highest in the supply.
+func (p Plan) rememberRollback(previous Plan, q Request) (Plan, error) {
+	if p.RolledBack = previous.RolledBack; previous.Back && !previous.System {
+		p.RolledBack = previous.To
+	}
+	switch {
+	case q.System || q.Check || p.To != p.RolledBack:
+	case q.To == "":
+		return p, fmt.Errorf("the highest version in the supply, %[1]s, was rolled back: add a newer bundle, "+
+			"or install it again with `controld upgrade --to %[1]s`", p.To)
+	default:
+		p.RolledBack = ""
+	}
+	return p, nil
+}
+
 // isFIPSBuild recognizes the package versions of `make FIPS=1`.
 func isFIPSBuild(packageVersion string) bool { return strings.HasSuffix(packageVersion, "+fips") }
 

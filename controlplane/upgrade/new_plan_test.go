@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -28,4 +29,30 @@ func TestNewPlan_LeavesFIPSOnlyOnRequest(t *testing.T) {
 			t.Errorf("%+v: got %v", c, err)
 		}
 	}
+}
+
+func TestRememberRollback_NeedsTheVersionToInstallItAgain(t *testing.T) {
+	rollback := Plan{ID: "1-back", Request: Request{To: "2"}, Back: true, Stage: Done}
+	next := func(previous Plan, q Request, highest string) (Plan, error) {
+		p := Plan{Request: q}
+		if !q.System {
+			p.To = cmp.Or(q.To, highest)
+		}
+		return p.rememberRollback(previous, q)
+	}
+	for _, between := range []Request{{Check: true}, {System: true}} {
+		previous, err := next(rollback, between, "2")
+		must(t, err)
+		for _, previous := range []Plan{rollback, previous} {
+			if _, err := next(previous, Request{}, "2"); !strings.Contains(fmt.Sprint(err), "--to 2") {
+				t.Errorf("after %+v: got %v, want a refusal", previous, err)
+			}
+		}
+	}
+	_, err := next(rollback, Request{}, "3")
+	must(t, err)
+	named, err := next(rollback, Request{To: "2"}, "2")
+	must(t, err)
+	_, err = next(named, Request{}, "2")
+	must(t, err)
 }

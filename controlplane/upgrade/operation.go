@@ -13,7 +13,7 @@ import (
 )
 
 // Unfinished describes the open plan, if there is one.
-func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
+func (k *Coordinator) Unfinished(ctx context.Context) ([]operation.Status, error) {
 	p, err := k.Plan()
 	if err != nil || !p.Open() {
 		return nil, err
@@ -32,7 +32,7 @@ func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
 	if h, _ := p.Current(); !p.Runs() && p.mayStopPeerOn(h) && p.unreportedTask() != "" {
 		var r upkeep.Report
 		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.unreportedTask() {
-			s.MayRestart = k.namesOf(h)
+			s.MayRestart = k.namesOf(ctx, h)
 		}
 	}
 	return []operation.Status{s}, nil
@@ -48,8 +48,16 @@ func (p Plan) unreportedTask() string {
 }
 
 // namesOf returns the name of a host and a node's addresses, because the peer on its host can have another name.
-func (k *Coordinator) namesOf(h Host) []string {
-	_, nodes, _, _ := k.Cluster.Kube() // After an error, the name is all that is known.
+// While the nodes are unknown, any peer may be on a node's host.
+func (k *Coordinator) namesOf(ctx context.Context, h Host) []string {
+	_, nodes, _, err := k.Cluster.Kube()
+	if err != nil && h.Role == Node {
+		names := []string{h.Name}
+		for _, peer := range k.Cluster.Peers(ctx) {
+			names = append(names, peer.Name)
+		}
+		return names
+	}
 	for _, n := range nodes {
 		if h.Role == Node && n.Name == h.Name {
 			return append(memberFromNode(n).Addresses, h.Name)

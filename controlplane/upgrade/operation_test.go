@@ -2,10 +2,15 @@ package upgrade
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -176,5 +181,44 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 		if (err != nil) != tc.wantRefusal || err != nil && !strings.Contains(err.Error(), "may still restart peer a") {
 			t.Errorf("%s: got %v, want a refusal: %t", name, err, tc.wantRefusal)
 		}
+	}
+}
+
+func TestReconcile_ATimeoutAtTheLockNamesItsHolder(t *testing.T) {
+	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
+	held := Plan{ID: "id", Request: Request{System: true}, Stage: Install, Held: true, Hosts: []Host{{Role: Peer, Name: "a"}}}
+	restart := operations.Disruption{Kind: operation.Hardening, Peer: "b", How: operation.Restart, Step: "b"}
+	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{
+		operation.Upgrade: k.Unfinished,
+		operation.Hardening: func(context.Context) ([]operation.Status, error) {
+			return []operation.Status{{Kind: operation.Hardening, State: operation.Running, Steps: []string{restart.Step}}}, nil
+		},
+	}}
+	must(t, k.Operations.Lock(t.Context(), restart))
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: held.storedPlan()}))
+	var state stageState
+	for range 2 {
+		_, err := k.reconcileStep(t.Context(), &state)
+		must(t, err)
+		state.startedAt = state.startedAt.Add(-time.Hour)
+	}
+	p, err := k.Plan()
+	if got := fmt.Sprint(p.Stopped); err != nil || !strings.Contains(got, "security settings") || strings.Contains(got, "has not reported") {
+		t.Errorf("got %s and %v, want a stop that names the other operation, and not the host", got, err)
+	}
+}
+
+type clusterWithoutCaches struct{ Cluster }
+
+func (clusterWithoutCaches) Kube() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error) {
+	return nil, nil, nil, errors.New("the caches have not synced")
+}
+
+func TestUnfinished_GuardsEveryPeerWhileTheNodesAreUnknown(t *testing.T) {
+	k := newFakeClusterWithDatabase(t, Plan{Stage: Install, Stopped: []string{pausedReason}, Unreported: "task"}).coordinator
+	k.Cluster = clusterWithoutCaches{k.Cluster}
+	got, err := k.Unfinished(t.Context())
+	if err != nil || len(got) != 1 || !slices.Contains(got[0].MayRestart, "a") {
+		t.Errorf("got %+v and %v, want that peer a may restart, because the node worker runs on its host", got, err)
 	}
 }

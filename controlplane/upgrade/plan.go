@@ -78,6 +78,9 @@ type Plan struct {
 	// OneWay explains why a rollback is impossible. It is empty if one is possible.
 	OneWay string `json:"oneWay,omitempty"`
 
+	// RolledBack is the version that an earlier plan rolled back. It is installed again only if a request names it.
+	RolledBack string `json:"rolledBack,omitempty"`
+
 	Hosts []Host `json:"hosts"`
 	At    int    `json:"at"` // index of the current host
 	Stage Stage  `json:"stage"`
@@ -211,6 +214,8 @@ type Observation struct {
 	// mustAskCeph means that a host may stop only if ceph has an answer for it, without a refusal.
 	mustAskCeph bool
 	ceph        cephAnswer
+	// lockRefusal says why the plan did not get the disruption lock in the previous step.
+	lockRefusal string
 	// Staying lists the pods that a drain has not removed yet, each with the reason.
 	Staying []string
 	// Snapshot is the location of the snapshot taken in the Snapshot stage.
@@ -269,7 +274,7 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 		}
 	case !reported:
 		if waits = p.stopObstacles(s); len(waits) == 0 {
-			waits = []string{noReportMessage(h)}
+			waits = []string{cmp.Or(s.lockRefusal, noReportMessage(h))}
 		} else if p.Then == "pause" {
 			p = p.applyPendingCommand()
 		}

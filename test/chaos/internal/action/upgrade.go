@@ -21,7 +21,10 @@ const nothingToRollBack = "there is no upgrade to roll back"
 
 // upgrade upgrades the cluster. The bundle is added each time, because a restore may have rolled the supply back.
 func (r *Runner) upgrade(ctx context.Context, _ schedule.Step) error {
-	if err := r.runUpgradeCommand(ctx, "controld supply add /srv/chaos/upgrade.tar; controld upgrade"); err != nil {
+	// The version is named, because an earlier step may have rolled it back.
+	const script = `controld supply add /srv/chaos/upgrade.tar; installed=$(dpkg-query -W -f '${Version}' controld); ` +
+		`controld upgrade --to "${installed%` + nextVersionSuffix + `}` + nextVersionSuffix + `"`
+	if err := r.runUpgradeCommand(ctx, script); err != nil {
 		return err
 	}
 	return r.checkVersions(ctx, true)
