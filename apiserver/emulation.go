@@ -29,7 +29,7 @@ import (
 func Support(minor kubeversion.Minor) apisupport.Support {
 	s := apisupport.Support{
 		Version: minor, Served: apisupport.Kinds{}, StorageOnly: apisupport.Kinds{}, FeatureGates: sets.New[string](),
-		AdmissionPlugins: sets.New(admissionPluginNames()...),
+		AdmissionPlugins: sets.New(admissionPluginNames()...), DefaultGates: sets.New[string](), GateDependencies: map[string][]string{},
 	}
 	for _, scheme := range schemes {
 		for kind, goType := range scheme.AllKnownTypes() {
@@ -44,10 +44,17 @@ func Support(minor kubeversion.Minor) apisupport.Support {
 			kinds[apiVersion] = append(kinds[apiVersion], kind.Kind)
 		}
 	}
+	dependencies := utilfeature.DefaultMutableFeatureGate.Dependencies()
 	for name, history := range utilfeature.DefaultMutableFeatureGate.GetAllVersioned() {
 		for _, spec := range slices.Backward(history) {
 			if spec.Version.GreaterThan(upstreamVersion(minor)) {
 				continue
+			}
+			if spec.Default {
+				s.DefaultGates.Insert(string(name))
+			}
+			for _, needed := range dependencies[name] {
+				s.GateDependencies[string(name)] = append(s.GateDependencies[string(name)], string(needed))
 			}
 			if spec.LockToDefault {
 				s.FeatureGates.Insert(fmt.Sprintf("%s=%t", name, spec.Default))

@@ -190,4 +190,10 @@ func TestPackageFields_DeclareAPIsAndSettings(t *testing.T) {
 		!s.AllowsGate("WatchList", true) || s.AllowsGate("Unknown", true) {
 		t.Errorf("got the incomplete fields %v", fields)
 	}
+	if got := s.UnmetDependencies(nil); len(got) > 0 {
+		t.Errorf("got the unmet dependencies %q for the default gates, want none", got)
+	}
+	if got := s.UnmetDependencies(map[string]bool{"DynamicResourceAllocation": false}); len(got) == 0 {
+		t.Error("got no unmet dependency without DynamicResourceAllocation, want the gates that need it")
+	}
 }

@@ -33,6 +33,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/hardening"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/snapshotkeys"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
 	"github.com/tripod-cluster/tripod/controlplane/internal/whatif"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
@@ -89,6 +90,9 @@ func (p *Peer) newMinorUpgrade(o Options, applications *apps.Manager, supply *ar
 	return minorupgrade.New(minorupgrade.Config{
 		Identity: local.Identity, Settings: local.Config, Records: local.Records, Raft: local.Raft, Operations: local.Operations, Log: local.Log,
 		Ready: local.Readiness.Ready, Client: local.API.Client, Applications: applications.List, Support: apiserver.Support,
+		Decrypter: func(ctx context.Context) minorupgrade.DecryptFunc {
+			return snapshotkeys.Decrypter(ctx, local.Config, nil, nil)
+		},
 		UpgradePlan: supply.Upgrades.PlanVersion, DrainWrites: p.security.DrainWrites,
 		CheckNextStart: func() error { return o.nextStartWith(local, local.Security()) },
 		Snapshot: func(ctx context.Context) (string, error) {

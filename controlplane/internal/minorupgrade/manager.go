@@ -48,6 +48,8 @@ type Config struct {
 	Ready        func() bool
 	Client       func() (kubernetes.Interface, error)
 	Applications func(context.Context) (map[string]*applications.Record, error)
+	// Decrypter returns a function that works until the context ends.
+	Decrypter func(context.Context) DecryptFunc
 	// Support returns what this program knows about a version.
 	Support func(kubeversion.Minor) apisupport.Support
 	// UpgradePlan returns the version of the stored upgrade plan.
@@ -59,6 +61,9 @@ type Config struct {
 	// DrainWrites is called before a restart.
 	DrainWrites func(context.Context)
 }
+
+// DecryptFunc returns the plaintext of a value that is encrypted at rest.
+type DecryptFunc = func(key string, stored []byte) ([]byte, error)
 
 // Manager holds the version that this peer serves. It is safe for concurrent use.
 type Manager struct {

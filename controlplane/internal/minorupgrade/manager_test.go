@@ -233,3 +233,28 @@ func TestRequests_SurviveARestartUntilForgotten(t *testing.T) {
 	_, err = c.peers[0].finish(t.Context())
 	must(t, err)
 }
+
+func TestCheckRemovals_FindsEncryptedObjectsAndGateDependencies(t *testing.T) {
+	c := newCluster(t)
+	c.start(t, 1, peer.Config{FeatureGates: map[string]bool{"Kept": false}})
+	envelope, err := (&runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: "g/v1beta1", Kind: "Widget"}}).Marshal()
+	must(t, err)
+	put := &pb.PutRequest{Key: []byte("/registry/widgets/w"), Value: []byte("k8s:enc:aesgcm:v1:key:data")}
+	_, err = c.records.Propose(t.Context(), &pb.InternalRaftRequest{Put: put})
+	must(t, err)
+	var decryptErr error
+	c.peers[0].Decrypter = func(context.Context) DecryptFunc {
+		return func(string, []byte) ([]byte, error) { return append([]byte("k8s\x00"), envelope...), decryptErr }
+	}
+	target := support(kubeversion.Built)
+	target.DefaultGates, target.GateDependencies = sets.New("New", "Kept"), map[string][]string{"New": {"Kept"}}
+
+	want := []string{"peer b would have the feature gate New without Kept", "/registry/widgets/w"}
+	got, err := c.peers[0].CheckRemovals(t.Context(), target)
+	if err != nil || !slices.EqualFunc(got.Strings(), want, strings.Contains) {
+		t.Errorf("got %q, %v, want %q", got.Strings(), err, want)
+	}
+	decryptErr = errors.New("the KMS plugin is down")
+	_, err = c.peers[0].CheckRemovals(t.Context(), target)
+	wantError(t, err, "/registry/widgets/w", "the KMS plugin is down")
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -40,7 +41,7 @@ func (m *Manager) CheckRemovals(ctx context.Context, target apisupport.Support) 
 		target = m.Support(target.Version)
 	}
 	c := &removalCheck{Manager: m, from: m.Support(r.Minor), to: target}
-	err = errors.Join(c.checkSettings(), c.checkRequests(), c.checkApplications(ctx), c.checkHelmReleases(ctx), c.checkStoredObjects())
+	err = errors.Join(c.checkSettings(), c.checkRequests(), c.checkApplications(ctx), c.checkHelmReleases(ctx), c.checkStoredObjects(ctx))
 	return c.problems, err
 }
 
@@ -64,6 +65,10 @@ func (c *removalCheck) checkSettings() error {
 			if !c.to.AllowsGate(name, r.FeatureGates[name]) {
 				c.fail(fmt.Sprintf("peer %s has %s=%t in featureGates", member.Name, name, r.FeatureGates[name]), nextStep)
 			}
+		}
+		for _, unmet := range c.to.UnmetDependencies(r.FeatureGates) {
+			c.fail(fmt.Sprintf("peer %s would have the feature gate %s", member.Name, unmet),
+				"set both gates alike in controld.yaml, and restart controld there")
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.RuntimeConfig)) {
 			known := c.from.Served[name] != nil || c.from.StorageOnly[name] != nil
@@ -152,8 +157,12 @@ func (c *removalCheck) checkHelmReleases(ctx context.Context) error {
 	}
 }
 
-// checkStoredObjects reads the type of each built-in object from its protobuf envelope. It skips encrypted values.
-func (c *removalCheck) checkStoredObjects() error {
+// checkStoredObjects reads the type of each built-in object from its protobuf envelope. It skips the Secrets, which
+// have only one version.
+func (c *removalCheck) checkStoredObjects(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // This stops the clients of KMS plugins.
+	decrypter := sync.OnceValue(func() DecryptFunc { return c.Decrypter(ctx) })
 	seen := sets.New[runtime.TypeMeta]()
 	for from := "/registry/"; ; {
 		page, err := c.Records.Local.Range(&pb.RangeRequest{Key: []byte(from), RangeEnd: []byte("/registry0"), Limit: 2000})
@@ -163,7 +172,13 @@ func (c *removalCheck) checkStoredObjects() error {
 		var object runtime.Unknown
 		for _, kv := range page.Kvs {
 			from = string(kv.Key) + "\x00"
-			envelope, isProtobuf := bytes.CutPrefix(kv.Value, []byte("k8s\x00"))
+			value := kv.Value
+			if bytes.HasPrefix(value, []byte("k8s:enc:")) && !bytes.HasPrefix(kv.Key, []byte("/registry/secrets/")) {
+				if value, err = decrypter()(string(kv.Key), value); err != nil {
+					return fmt.Errorf("decrypt %s to check its version: %w", kv.Key, err)
+				}
+			}
+			envelope, isProtobuf := bytes.CutPrefix(value, []byte("k8s\x00"))
 			if !isProtobuf || object.Unmarshal(envelope) != nil || seen.Has(object.TypeMeta) {
 				continue
 			}

@@ -23,6 +23,10 @@ type Support struct {
 	// FeatureGates has NAME for a gate that can be set, and NAME=VALUE for one that is locked.
 	FeatureGates     sets.Set[string]
 	AdmissionPlugins sets.Set[string]
+	// GateDependencies has the gates that a gate needs while it is on. DefaultGates has the gates that are on unless they are
+	// set. Both are empty for a release that does not declare them.
+	GateDependencies map[string][]string
+	DefaultGates     sets.Set[string]
 }
 
 // Kinds maps an API version, such as apps/v1, to its kinds.
@@ -66,12 +70,32 @@ func (s Support) AllowsGate(name string, value bool) bool {
 	return s.FeatureGates.HasAny(name, name+"="+strconv.FormatBool(value))
 }
 
+// UnmetDependencies describes each gate that is on with these settings, although a gate that it needs is off.
+func (s Support) UnmetDependencies(settings map[string]bool) (unmet []string) {
+	isOn := func(name string) bool {
+		if value, set := settings[name]; set {
+			return value
+		}
+		return s.DefaultGates.Has(name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.GateDependencies)) {
+		for _, needed := range s.GateDependencies[name] {
+			if isOn(name) && !isOn(needed) {
+				unmet = append(unmet, name+" without "+needed)
+			}
+		}
+	}
+	return unmet
+}
+
 // Fields returns the package's control fields by name. Earlier releases read them, so their format must not change.
 func (s Support) Fields() map[string]string {
 	return map[string]string{
 		"Tripod-Apis":              s.Served.String(),
 		"Tripod-Storage-Apis":      s.StorageOnly.String(),
 		"Tripod-Feature-Gates":     strings.Join(sets.List(s.FeatureGates), " "),
+		"Tripod-Default-Gates":     strings.Join(sets.List(s.DefaultGates), " "),
+		"Tripod-Gate-Dependencies": Kinds(s.GateDependencies).String(),
 		"Tripod-Admission-Plugins": strings.Join(sets.List(s.AdmissionPlugins), " "),
 	}
 }
@@ -82,6 +106,8 @@ func ParseSupport(field func(name string) string) (Support, error) {
 	return Support{
 		Version: version, Served: parseKinds(field("Tripod-Apis")), StorageOnly: parseKinds(field("Tripod-Storage-Apis")),
 		FeatureGates:     sets.New(strings.Fields(field("Tripod-Feature-Gates"))...),
+		DefaultGates:     sets.New(strings.Fields(field("Tripod-Default-Gates"))...),
+		GateDependencies: parseKinds(field("Tripod-Gate-Dependencies")),
 		AdmissionPlugins: sets.New(strings.Fields(field("Tripod-Admission-Plugins"))...),
 	}, err
 }
