@@ -133,7 +133,7 @@ func (c *certificates) ask(ctx context.Context, pod *v1.Pod, node string, s *v1.
 	if err != nil {
 		return err
 	}
-	pcr, err := c.client.CertificatesV1().PodCertificateRequests(pod.Namespace).Create(ctx, &certificatesv1.PodCertificateRequest{
+	pcr, err := certificatesAPI{c.client}.createRequest(ctx, &certificatesv1.PodCertificateRequest{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: pod.Namespace, GenerateName: "req-",
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}},
@@ -147,7 +147,7 @@ func (c *certificates) ask(ctx context.Context, pod *v1.Pod, node string, s *v1.
 			StubPKCS10Request:         request,
 			UnverifiedUserAnnotations: s.UserAnnotations,
 		},
-	}, metav1.CreateOptions{})
+	})
 	if err != nil {
 		return fmt.Errorf("pod certificate: create a PodCertificateRequest to signer %q: %w", s.SignerName, err)
 	}
@@ -157,7 +157,7 @@ func (c *certificates) ask(ctx context.Context, pod *v1.Pod, node string, s *v1.
 
 // look takes over the answer to the request that runs, if there is one.
 func (c *certificates) look(ctx context.Context, pod *v1.Pod, i *issuance) error {
-	pcr, err := c.client.CertificatesV1().PodCertificateRequests(pod.Namespace).Get(ctx, i.request, metav1.GetOptions{})
+	pcr, err := certificatesAPI{c.client}.getRequest(ctx, pod.Namespace, i.request)
 	if apierrors.IsNotFound(err) { // somebody removed it: ask again
 		gone := i.request
 		i.request, i.key = "", nil

@@ -22,7 +22,7 @@ func (p *builder) trustBundle(s *v1.ClusterTrustBundleProjection) error {
 	switch {
 	case s.Name != nil:
 		what = fmt.Sprintf("ClusterTrustBundle %q", *s.Name)
-		b, err := p.m.client.CertificatesV1().ClusterTrustBundles().Get(p.ctx, *s.Name, metav1.GetOptions{})
+		b, err := certificatesAPI{p.m.client}.getBundle(p.ctx, *s.Name)
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("%s: %w", what, err)
 		}
@@ -38,7 +38,7 @@ func (p *builder) trustBundle(s *v1.ClusterTrustBundleProjection) error {
 		if _, selectable := selector.Requirements(); !selectable {
 			break
 		}
-		list, err := p.m.client.CertificatesV1().ClusterTrustBundles().List(p.ctx, metav1.ListOptions{
+		list, err := certificatesAPI{p.m.client}.listBundles(p.ctx, metav1.ListOptions{
 			LabelSelector: selector.String(),
 			FieldSelector: fields.OneTermEqualSelector("spec.signerName", *s.SignerName).String(),
 		})
