@@ -32,3 +32,33 @@ func TestCheckDowngrade_RefusesKubernetesVersionSkew(t *testing.T) {
 		}
 	}
 }
+
+func TestPreinst_RefusesADowngradeWithDpkg(t *testing.T) {
+	prerequisite.Programs(t, "dpkg", "dpkg-deb")
+	root := t.TempDir()
+	writeFile(t, root+"/state/peer.json", "{}")
+	writeFile(t, root+"/state/kubernetes-version", "1.38\n")
+	writeFile(t, root+"/bin/controld", "#!/bin/sh\necho 'stateDir: "+root+"/state'\n")
+	writeFile(t, root+"/host/var/lib/dpkg/status", "")
+	install := func(version, kubernetes string) ([]byte, error) {
+		tree := root + "/package" + version
+		writeFile(t, tree+"/DEBIAN/control", "Package: controld\nVersion: "+version+"\nTripod-Kubernetes: "+kubernetes+
+			"\nTripod-Backup-Format: 1\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n")
+		writeFile(t, tree+"/DEBIAN/preinst", readFile(t, "deb/controld.preinst"))
+		writeFile(t, tree+"/usr/libexec/controld/check-downgrade", readFile(t, "deb/check-downgrade"))
+		must(t, os.Chmod(tree+"/DEBIAN", 0o755))
+		must(t, os.Chmod(tree+"/DEBIAN/preinst", 0o755))
+		mustRun(t, exec.Command("dpkg-deb", "--root-owner-group", "-Znone", "--build", tree, tree+".deb"))
+		dpkg := exec.Command("dpkg", "--root="+root+"/host", "--log="+root+"/log", "--force-script-chrootless", "--force-not-root", "-i", tree+".deb")
+		dpkg.Env = []string{"PATH=" + root + "/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+		return dpkg.CombinedOutput()
+	}
+	for _, version := range []string{"3", "2"} {
+		if out, err := install(version, "v1.38.0"); err != nil {
+			t.Fatalf("version %s, which can serve the cluster: got %v\n%s", version, err, out)
+		}
+	}
+	if out, err := install("1", "v1.37.0"); err == nil || !strings.Contains(string(out), "which version 1 cannot serve") {
+		t.Errorf("got %v, want a refusal\n%s", err, out)
+	}
+}
