@@ -77,8 +77,18 @@ defaultRules:
   disabled:
     # A rolling restart can fire this alert. TripodLeaderChangesOften replaces it.
     etcdHighNumberOfLeaderChanges: true
+    # This alert fires for the reference peer of a site without a time server. The TripodTime alerts replace it.
+    NodeClockNotSynchronising: true
+    # These alerts fire for hosts that were switched off on purpose. TripodNodeDown and TripodTargetDown replace them.
+    KubeletInstanceUnreachable: true
+    KubeProxyInstanceUnreachable: true
+    TargetDown: true
 
 # node_exporter cannot read the pods' volumes, and would report each one as a device error.
 prometheus-node-exporter:
+  prometheus:
+    monitor:
+      relabelings: # TripodTargetDown needs the node's name.
+      - {sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node}
   extraArgs:
   - --collector.filesystem.mount-points-exclude=^/(dev|proc|sys|run/(containerd|credentials)/.+|var/lib/(kubelet|noded/pods)/.+)($|/)

@@ -148,6 +148,15 @@ groups:
 
 - name: tripod-nodes
   rules:
+  - alert: TripodTargetDown
+    expr: |
+      count by (job) (up{job!~"apiserver|kubelet"} == 0 unless on (node) last_over_time(controld_node_switched_off[10m]))
+        / count by (job) (up unless on (node) last_over_time(controld_node_switched_off[10m])) > 0.1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: More than a tenth of the targets of the job {{ $labels.job }} are not responding.
+      description: Hosts that were switched off on purpose do not count. Prometheus' page of targets shows the errors.
   # A host that was switched off on purpose gets ten minutes to boot.
   - alert: TripodNodeDown
     expr: up{job="kubelet", metrics_path="/metrics"} == 0 unless on (node) last_over_time(controld_node_switched_off[10m])
