@@ -43,6 +43,7 @@ type fakeNodes struct {
 	unreachable, dropsResponses map[string]bool
 	// poolDownByNode nodes refuse to create or delete volumes, as if the pool's disk were missing.
 	poolDownByNode     map[string]bool
+	poolProblem        string
 	createdVolumeCount int
 	// ownersByVolume holds the owner of each created volume, writtenVolumes marks those written to, and listCallsByNode counts the
 	// calls of Volumes for each node.
@@ -84,7 +85,7 @@ func (h *fakeNodes) Pools(_ context.Context, node string) ([]disks.Pool, error) 
 	if h.unreachable[node] {
 		return nil, errors.New("connection refused")
 	}
-	return []disks.Pool{{Name: disks.DefaultPool, Method: disks.Image, Capacity: 100 * gib, Free: h.freeBytesByNode[node], Largest: h.freeBytesByNode[node]}}, nil
+	return []disks.Pool{{Name: disks.DefaultPool, Method: disks.Image, Capacity: 100 * gib, Free: h.freeBytesByNode[node], Largest: h.freeBytesByNode[node], Message: h.poolProblem}}, nil
 }
 
 func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.VolumeInfo, err error) {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/poolproblem"
 )
 
 const (
@@ -102,6 +103,7 @@ func (c *controller) refreshPools(ctx context.Context, name string, exact bool) 
 	c.mu.Lock()
 	c.poolsByNode[name] = pools
 	c.mu.Unlock()
+	c.warnPodsOfPoolProblems(name, pools)
 	if err := c.ensureDriverAndStorageClasses(ctx, pools); err != nil {
 		return err
 	}
@@ -234,8 +236,10 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 			if err := api.Delete(ctx, have.Name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 				return fmt.Errorf("delete the capacity of node %s for class %s: %w", node, have.StorageClassName, err)
 			}
-		case capacityChanged(have.Capacity.Value(), k.Capacity.Value(), exact) || capacityChanged(have.MaximumVolumeSize.Value(), k.MaximumVolumeSize.Value(), exact):
+		case capacityChanged(have.Capacity.Value(), k.Capacity.Value(), exact) || capacityChanged(have.MaximumVolumeSize.Value(), k.MaximumVolumeSize.Value(), exact),
+			poolproblem.Message(have) != poolproblem.Message(k):
 			next := have.DeepCopy()
+			poolproblem.Set(next, k.Labels[poolproblem.Key], poolproblem.Message(k))
 			next.Capacity, next.MaximumVolumeSize = k.Capacity, k.MaximumVolumeSize
 			if _, err := api.Update(ctx, next, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
 				return fmt.Errorf("write the capacity of node %s for class %s: %w", node, have.StorageClassName, err)
@@ -252,7 +256,7 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 }
 
 func newCSIStorageCapacity(class, node string, p disks.Pool) *storagev1.CSIStorageCapacity {
-	return &storagev1.CSIStorageCapacity{
+	capacity := &storagev1.CSIStorageCapacity{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: fmt.Sprintf("disks-%x", sha256.Sum256([]byte(class+"/"+node)))[:38], Namespace: capacityNamespace,
 			Labels: map[string]string{driverLabel: disks.Driver},
@@ -262,6 +266,8 @@ func newCSIStorageCapacity(class, node string, p disks.Pool) *storagev1.CSIStora
 		Capacity:          resource.NewQuantity(p.Free, resource.BinarySI),
 		MaximumVolumeSize: resource.NewQuantity(p.Largest, resource.BinarySI),
 	}
+	poolproblem.Set(capacity, p.Name, p.Message)
+	return capacity
 }
 
 // capacityChanged reports whether a change is large enough to send to thousands of watchers. Other files on a pool's
