@@ -26,7 +26,13 @@ peers and nodes, with their expiry dates and the component that renews each.`,
 			if err != nil {
 				return err
 			}
-			return cli.Print(c, all, func(w io.Writer) error { return printCertificates(w, all) })
+			if err := cli.Print(c, all, func(w io.Writer) error { return printCertificates(w, all) }); err != nil {
+				return err
+			}
+			if all.NodesError != "" {
+				return fmt.Errorf("cannot list the certificates of nodes: %s", all.NodesError)
+			}
+			return nil
 		},
 	})
 	cli.AddExplicitForm(c, "status", "  controld certificates status -o json")
@@ -141,9 +147,6 @@ func printCertificates(out io.Writer, all peer.AllCertificates) error {
 	}
 	if all.CSRPending {
 		fmt.Fprintln(out, "\nA CSR for the next cluster CA is pending: `controld certificates import` installs its certificate.")
-	}
-	if all.NodesError != "" {
-		return fmt.Errorf("cannot list the certificates of nodes: %s", all.NodesError)
 	}
 	return nil
 }

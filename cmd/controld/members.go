@@ -32,6 +32,9 @@ func memberCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if len(st.Peers) == 0 {
+				return cli.Exit(cli.ExitNotReady, fmt.Errorf("this peer does not know the members yet: it is waiting for %s", st.Waiting))
+			}
 			return cli.Print(c, st.Peers, func(w io.Writer) error { return inspect.PrintPeers(w, st.Peers) })
 		},
 	})

@@ -54,7 +54,6 @@ The exit code is 2 if a host may stay on, or if a phase failed on a host.`,
 	c.Flags().DurationVar(&request.Deadline, "deadline", 5*time.Minute, "time until all hosts must be off, from 30s to 2h")
 	cli.AddOutputFlag(c)
 	c.Flags().BoolVar(&cancel, "cancel", false, "cancel a power-off, or stop waiting for hosts after one")
-	c.MarkFlagsMutuallyExclusive("cancel", "dry-run")
 	c.MarkFlagsMutuallyExclusive("cancel", "deadline")
 	return c
 }
@@ -121,6 +120,14 @@ func followPoweroff(ctx context.Context, out io.Writer, read func(context.Contex
 }
 
 func cancelPoweroff(c *cobra.Command) error {
+	plan := cli.Plan{
+		Preview: func(out io.Writer) error { return previewPoweroffCancellation(c.Context(), out) },
+		Effects: "This tells all hosts to stay on and to start their stopped pods. Evictions, fencing and autoscaling resume, " +
+			"also for hosts that are still off.",
+	}
+	if proceed, err := cli.Confirm(c, plan); !proceed {
+		return err
+	}
 	out := cli.ProgressWriter(c)
 	result, err := admin.CancelPoweroff(c.Context())
 	if err != nil {
@@ -132,6 +139,19 @@ func cancelPoweroff(c *cobra.Command) error {
 		fmt.Fprintln(out, "No power-off is in progress on this peer. The cancellation was sent to the other hosts.")
 	}
 	return errors.Join(cli.Print(c, result, nil), reportPoweroffProblems(out, result.Problems))
+}
+
+func previewPoweroffCancellation(ctx context.Context, out io.Writer) error {
+	progress, err := admin.PoweroffProgress(ctx)
+	if err != nil {
+		return cli.PreviewUnavailable(err)
+	}
+	if len(progress.Phases) == 0 {
+		_, err = fmt.Fprintln(out, "This peer is not running a power-off.")
+		return err
+	}
+	_, err = fmt.Fprintf(out, "The power-off is in the %s phase.\n", progress.Phases[len(progress.Phases)-1])
+	return err
 }
 
 func reportPoweroffProblems(out io.Writer, problems []string) error {

@@ -83,9 +83,9 @@ func (o readdressOptions) validate(mapping []string, dryRun bool) error {
 	switch {
 	case o.wait <= 0:
 		return errors.New("--wait must be positive, such as 10m")
-	case o.cancel && (dryRun || len(mapping) > 0):
-		return errors.New("--cancel cannot be combined with a mapping or with --dry-run")
-	case dryRun && len(mapping) == 0:
+	case o.cancel && len(mapping) > 0:
+		return errors.New("--cancel cannot be combined with a mapping")
+	case dryRun && len(mapping) == 0 && !o.cancel:
 		return errors.New("--dry-run needs a mapping, such as 192.0.2.0/24=198.51.100.0/24")
 	case len(mapping) == 0:
 		return nil
@@ -99,6 +99,13 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 	var status peer.ReaddressStatus
 	switch {
 	case o.cancel:
+		plan := cli.Plan{
+			Preview: func(out io.Writer) error { return previewReaddressCancellation(ctx, out) },
+			Effects: "This cancels the last address change. Each host that has moved switches back when it has its previous address again.",
+		}
+		if proceed, err := cli.Confirm(c, plan); !proceed {
+			return err
+		}
 		status, err = callWhileRestarting(ctx, peer.CancelReaddressRoute, hostapi.None{})
 	case len(mapping) == 0:
 		status, err = hostapi.Call(ctx, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{Manual: true})
@@ -133,6 +140,15 @@ func previewReaddress(c *cobra.Command, mapping []string) error {
 		return err
 	}
 	return cli.PrintPreview(c, status, cli.Text("%s", formatAddressChanges(status)))
+}
+
+func previewReaddressCancellation(ctx context.Context, out io.Writer) error {
+	status, err := hostapi.Call(ctx, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{})
+	if err != nil {
+		return cli.PreviewUnavailable(err)
+	}
+	_, err = fmt.Fprint(out, formatAddressChanges(status))
+	return err
 }
 
 // callWhileRestarting repeats a request while controld is down, because an address change may be restarting it.
