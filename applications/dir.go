@@ -36,7 +36,7 @@ type entry struct {
 	fileModesAndOwners string
 	// ignoredFiles lists the files that may have been manifests, such as db.yaml.bak if there is no db.yaml.
 	ignoredFiles []string
-	// ignoredFilesHash is like fileMetadataHash, so that a change of those files triggers a new sync.
+	// ignoredFilesHash is like fileMetadataHash, so that a change of those files can clear a suspected rename.
 	ignoredFilesHash string
 	// possibleRenames has an element for each combination of the first maxCombinedRenames ignored files.
 	possibleRenames []possibleRename
@@ -95,6 +95,7 @@ func scanDirectory(dir string) (map[string]entry, error) {
 func (e *entry) addPath(path, originalPath string, depth int) error {
 	fi, err := os.Stat(path)
 	switch {
+	case err != nil && depth < maxDirectoryDepth && !isManifest(path) && hasVanished(path): // such as a temporary file
 	case err != nil:
 		return err
 	case depth == 0:
@@ -122,6 +123,12 @@ func (e *entry) addPath(path, originalPath string, depth int) error {
 		return err
 	}
 	return nil
+}
+
+// hasVanished is false for a link whose target is missing.
+func hasVanished(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 func extendHash(hash, path string, fi fs.FileInfo) string {
@@ -189,11 +196,19 @@ func (e entry) readManifests(warn func(string)) ([]byte, error) {
 	return compress(WithVersion(text, version))
 }
 
-// fingerprint changes whenever the result of a scan does.
+// ignoredFilesFingerprint changes with the ignored files that may have been manifests.
+func ignoredFilesFingerprint(entries map[string]entry) (state string) {
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
+		state += entries[name].ignoredFilesHash
+	}
+	return state
+}
+
+// fingerprint changes whenever the manifests of a scan do. It leaves out the ignored files, which may never be at rest.
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].ignoredFilesHash, entries[name].err)
+		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].err)
 	}
 	return state
 }

@@ -325,7 +325,7 @@ func TestDirectory_ManyIgnoredFilesDoNotPreventPruning(t *testing.T) {
 		before := fingerprint(scanDirectory(c.watcher.Dir))
 		c.uninstall("shop/z.yaml.off")
 		c.wantHistory("-ConfigMap/z")
-		if fingerprint(scanDirectory(c.watcher.Dir)) == before {
+		if scan() == before {
 			c.Error("got the same fingerprint after the renamed file was removed, want a change that starts a sync")
 		}
 	})
@@ -338,8 +338,13 @@ func TestDirectory_EditOfAnyIgnoredFileStartsASync(t *testing.T) {
 		for _, name := range names {
 			c.writeManifestFile("shop/"+name+".yaml.off", configMap(name, ""))
 		}
+		scan := func() string {
+			entries, err := scanDirectory(c.watcher.Dir)
+			must(c.T, err)
+			return ignoredFilesFingerprint(entries)
+		}
 		for _, name := range names {
-			before := fingerprint(scanDirectory(c.watcher.Dir))
+			before := scan()
 			c.writeManifestFile("shop/"+name+".yaml.off", "# removed")
 			if fingerprint(scanDirectory(c.watcher.Dir)) == before {
 				c.Errorf("got the same fingerprint after an edit of %s.yaml.off, want a change", name)
@@ -393,5 +398,20 @@ func TestDirectory_RenameInSubdirectoryPrunesNothing(t *testing.T) {
 		if fingerprint(scanDirectory(c.watcher.Dir)) == before {
 			c.Error("got the same fingerprint after the renamed file was removed, want a change that starts a sync")
 		}
+	})
+}
+
+func TestDirectory_AnIgnoredFileThatIsBeingWrittenAbortsNoSync(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
+		c.writeManifestFile("shop/a.yaml", configMap("a", ""))
+		log := ""
+		c.watcher.Peers = func() map[string]string { // A sync calls this between its two scans.
+			log += "a line\n"
+			must(c.T, os.WriteFile(c.manifestPath("shop/out.json.log"), []byte(log), 0o600))
+			return c.peers
+		}
+		c.syncDirectory()
+		c.wantState("shop", Applied, "")
 	})
 }

@@ -9,9 +9,11 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/kubernetes"
 	batchv1 "k8s.io/client-go/kubernetes/typed/batch/v1"
 	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/util/retry"
@@ -33,7 +35,9 @@ type ManifestWatcher struct {
 	API   corev1.SecretsGetter
 	// Jobs lets Status report failed Jobs. It may be nil.
 	Jobs batchv1.JobsGetter
-	Log  *slog.Logger
+	// Workloads lets Status report the state Degraded. It may be nil.
+	Workloads kubernetes.Interface
+	Log       *slog.Logger
 	// Store has the records. If it is nil, they are Secrets that API reads.
 	Store RecordStore
 
@@ -42,8 +46,18 @@ type ManifestWatcher struct {
 	errorsByApplication    map[string]string // reasons by application, or by Dir for the directory itself
 	deferredRemovalReasons map[string]string // reasons why an application whose file is gone is not removed yet
 
-	// fileWarnings names the ignored text in the files that this process has read, by application.
-	fileWarnings map[string][]string
+	// lastSync can be read during a sync, which holds mu while it waits for the cluster.
+	lastSync atomic.Pointer[syncResult]
+}
+
+// syncResult has copies of the fields of ManifestWatcher with the same names.
+type syncResult struct{ errorsByApplication, deferredRemovalReasons map[string]string }
+
+func (t *ManifestWatcher) lastSyncResult() syncResult {
+	if result := t.lastSync.Load(); result != nil {
+		return *result
+	}
+	return syncResult{}
 }
 
 // Run scans the directory until ctx ends. It does not call the API while the directory is unchanged.
@@ -58,10 +72,15 @@ func (t *ManifestWatcher) Run(ctx context.Context) {
 		defer writes.close()
 		defer t.setWriteTracker(nil)
 	}
-	seen, stored := "", ""
+	seen, stored, seenIgnored := "", "", ""
 	for {
 		t.mu.Lock()
-		state := fingerprint(t.scan())
+		entries, err := t.scan()
+		state, ignored := fingerprint(entries, err), ignoredFilesFingerprint(entries)
+		if ignored != seenIgnored && len(t.errorsByApplication) > 0 {
+			stored = ""
+		}
+		seenIgnored = ignored
 		t.mu.Unlock()
 		if state == seen && state != stored {
 			stored = ""
@@ -109,9 +128,7 @@ func (t *ManifestWatcher) scan() (map[string]entry, error) {
 // Broken returns the reasons why entries of the directory could not be stored, by their names. A problem with the
 // directory itself has the key Dir.
 func (t *ManifestWatcher) Broken() map[string]string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return maps.Clone(t.errorsByApplication)
+	return maps.Clone(t.lastSyncResult().errorsByApplication)
 }
 
 // SyncAll stores the whole directory now. remove names an application to delete if no peer has it, even if this peer
@@ -146,6 +163,9 @@ func (r syncRequest) covers(name string) bool {
 func (t *ManifestWatcher) sync(ctx context.Context, request syncRequest) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	defer func() {
+		t.lastSync.Store(&syncResult{maps.Clone(t.errorsByApplication), maps.Clone(t.deferredRemovalReasons)})
+	}()
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	raced := func(err error) bool {

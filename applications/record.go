@@ -96,6 +96,8 @@ type format2Fields struct {
 	Waiting string `json:"waiting,omitempty"`
 	// Warnings are the API server's warnings about the objects of the current or last operation.
 	Warnings []string `json:"warnings,omitempty"`
+	// FileWarnings name the parts of the files that were ignored when the manifests were read.
+	FileWarnings []string `json:"fileWarnings,omitempty"`
 }
 
 // pruneHold is set by a peer that has not yet stored everything in its directory: an object that left one

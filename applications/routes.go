@@ -13,6 +13,18 @@ var (
 	})
 )
 
+// AllPeersRoute is like StatusRoute, but also asks the other peers which of their files they cannot use.
+var AllPeersRoute = hostapi.Define[hostapi.None, AllPeersStatus](hostapi.Spec{
+	Method: "GET", Path: "/v1/applications/all-peers", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+})
+
+// AllPeersStatus is the response of AllPeersRoute.
+type AllPeersStatus struct {
+	Applications []Status `json:"applications"`
+	// Unanswered has the error of each peer that could not be asked, by its name.
+	Unanswered map[string]string `json:"unanswered,omitempty"`
+}
+
 // ChangeRequest names an application to install or to remove. If it names none, all applications are synced.
 type ChangeRequest struct {
 	Install string `query:"install"`

@@ -19,8 +19,9 @@ const (
 	Applied  = "applied"
 	Applying = "applying"
 	Removing = "removing"
-	Failing  = "failing" // The cluster tries again, unless a hook has failed.
-	Broken   = "broken"  // Its files on this peer cannot be used.
+	Failing  = "failing"  // The cluster tries again, unless a hook has failed.
+	Broken   = "broken"   // Its files on a peer cannot be used.
+	Degraded = "degraded" // It was applied, but a workload or namespace is missing, or a workload cannot create pods.
 )
 
 // Status is one line of `controld applications`.
@@ -39,6 +40,10 @@ type Status struct {
 	// FailedJobs are the ordinary Jobs of an applied application that have failed, as NAMESPACE/NAME. The state stays
 	// Applied: the cluster has nothing left to apply, and an installation does not wait for such Jobs.
 	FailedJobs []string `json:"failedJobs,omitempty"`
+	// DegradedObjects names the objects that cause the state Degraded.
+	DegradedObjects []string `json:"degradedObjects,omitempty"`
+	// BrokenOn names the peer that causes the state Broken, if that is another peer.
+	BrokenOn string `json:"brokenOn,omitempty"`
 	// Warnings are the warnings from the last change, such as Pod Security violations. They do not affect
 	// the state.
 	Warnings []string `json:"warnings,omitempty"`
@@ -50,10 +55,8 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.mu.Lock()
-	broken, deferred := maps.Clone(t.errorsByApplication), maps.Clone(t.deferredRemovalReasons)
-	fileWarnings := maps.Clone(t.fileWarnings)
-	t.mu.Unlock()
+	last := t.lastSyncResult()
+	broken, deferred := last.errorsByApplication, last.deferredRemovalReasons
 	peers := t.Peers()
 	for name := range broken {
 		if all[name] == nil {
@@ -73,12 +76,17 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 	for _, name := range names {
 		r := all[name]
 		s := r.status(peers)
-		s.Warnings = slices.Concat(fileWarnings[name], s.Warnings)
+		s.Warnings = slices.Concat(r.FileWarnings, s.Warnings)
 		if broken[name] != "" {
 			s.State, s.Problem = Broken, broken[name]
 		}
 		if s.State == Applied && t.Jobs != nil {
 			if err := t.reportFailedJobs(ctx, r, &s); err != nil {
+				return nil, err
+			}
+		}
+		if s.State == Applied && t.Workloads != nil {
+			if err := t.reportDegradedObjects(ctx, r, &s); err != nil {
 				return nil, err
 			}
 		}
@@ -145,4 +153,20 @@ func (r *Record) status(peers map[string]string) Status {
 	}
 	slices.Sort(s.Peers)
 	return s
+}
+
+// WithBroken returns all with the state Broken for the entries that another peer cannot use. reasons is the result of
+// ManifestWatcher.Broken on that peer. An application that is broken already keeps its reason.
+func WithBroken(all []Status, peer string, reasons map[string]string) []Status {
+	for name, reason := range reasons {
+		i := slices.IndexFunc(all, func(s Status) bool { return s.Name == name })
+		if i < 0 {
+			i, all = len(all), append(all, Status{Name: name})
+		}
+		if s := &all[i]; s.State != Broken {
+			s.State, s.BrokenOn, s.Problem = Broken, peer, "on peer "+peer+": "+reason
+		}
+	}
+	slices.SortFunc(all, func(a, b Status) int { return strings.Compare(a.Name, b.Name) })
+	return all
 }

@@ -2,11 +2,15 @@ package applications
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
 )
 
 func TestStatus_ReportsFailedJobs(t *testing.T) {
@@ -31,6 +35,60 @@ func TestStatus_ReportsFailedJobs(t *testing.T) {
 		must(c.T, jobs.Delete(c.Context(), "failed", metav1.DeleteOptions{}))
 		if s := c.status("shop"); s.Problem != "" || len(s.FailedJobs) > 0 {
 			c.Errorf("after the Job was deleted: got %+v, want no problem", s)
+		}
+	})
+}
+
+func TestStatus_ReportsWorkloadsThatAreMissingOrHaveNoPods(t *testing.T) {
+	const refusal = "violates PodSecurity"
+	meta := metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "1"}
+	failedCreate := &v1.Event{ObjectMeta: meta, InvolvedObject: v1.ObjectReference{UID: "1"}, Reason: "FailedCreate", Message: refusal}
+	replicaFailure := appsv1.DeploymentCondition{Type: appsv1.DeploymentReplicaFailure, Status: v1.ConditionTrue, Reason: "FailedCreate", Message: refusal}
+	for name, test := range map[string]struct {
+		group, kind string
+		live        []runtime.Object
+		wantProblem string
+	}{
+		"deleted namespace":  {kind: "Namespace", wantProblem: "does not exist"},
+		"deleted Deployment": {group: "apps", kind: "Deployment", wantProblem: "does not exist"},
+		"deleted CronJob":    {group: "batch", kind: "CronJob", wantProblem: "does not exist"},
+		"working Deployment": {group: "apps", kind: "Deployment", live: []runtime.Object{&appsv1.Deployment{ObjectMeta: meta}}},
+		"refused Deployment": {group: "apps", kind: "Deployment", wantProblem: refusal, live: []runtime.Object{
+			&appsv1.Deployment{ObjectMeta: meta, Status: appsv1.DeploymentStatus{Conditions: []appsv1.DeploymentCondition{replicaFailure}}},
+		}},
+		"new StatefulSet":     {group: "apps", kind: "StatefulSet", live: []runtime.Object{&appsv1.StatefulSet{ObjectMeta: meta}}},
+		"refused StatefulSet": {group: "apps", kind: "StatefulSet", wantProblem: refusal, live: []runtime.Object{&appsv1.StatefulSet{ObjectMeta: meta}, failedCreate}},
+		"recovered StatefulSet": {group: "apps", kind: "StatefulSet", live: []runtime.Object{
+			&appsv1.StatefulSet{ObjectMeta: meta, Status: appsv1.StatefulSetStatus{Replicas: 1}}, failedCreate,
+		}},
+		"refused DaemonSet": {group: "apps", kind: "DaemonSet", wantProblem: refusal, live: []runtime.Object{
+			&appsv1.DaemonSet{ObjectMeta: meta, Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 3}}, failedCreate,
+		}},
+	} {
+		records := fake.NewSimpleClientset().CoreV1()
+		record := Record{Name: "shop", Stamp: "1", Applied: "1", Objects: []Ref{{Group: test.group, Kind: test.kind, Name: "web"}}}
+		record.Holders = map[string]string{"1": "1"}
+		must(t, record.save(t.Context(), SecretRecords{records}))
+		watcher := &ManifestWatcher{API: records, Workloads: fake.NewSimpleClientset(test.live...)}
+		watcher.Peers = func() map[string]string { return map[string]string{"1": "one"} }
+		all, err := watcher.Status(t.Context())
+		must(t, err)
+		if got := all[0]; (got.State == Degraded) != (test.wantProblem != "") || !strings.Contains(got.Problem, test.wantProblem) {
+			t.Errorf("%s: got %+v, want the problem %q", name, got, test.wantProblem)
+		}
+	}
+}
+
+func TestStatus_OfAnotherPeerHasTheWarningsAndTheBrokenFiles(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", "")+"\nkind: ConfigMap\n")
+		c.writeManifestFile("wiki.yaml", "kind: [")
+		c.syncDirectory()
+		all, err := c.newWatcher("2", c.TempDir()).Status(c.Context())
+		must(c.T, err)
+		all = WithBroken(all, "one", c.watcher.Broken())
+		if len(all) != 2 || len(all[0].Warnings) != 1 || all[1].State != Broken || all[1].BrokenOn != "one" {
+			c.Errorf("got %+v, want a warning about shop, and wiki broken on peer one", all)
 		}
 	})
 }

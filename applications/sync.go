@@ -19,13 +19,15 @@ type directorySync struct {
 	records map[string]*Record
 	ledger  ledger
 	peers   map[string]string
+	// fileWarnings names the ignored text in the files that this sync has read, by application.
+	fileWarnings map[string][]string
 }
 
 func (s *directorySync) run(ctx context.Context) (err error) {
 	if s.errorsByApplication == nil {
 		s.errorsByApplication, s.deferredRemovalReasons = map[string]string{}, map[string]string{}
-		s.fileWarnings = map[string][]string{}
 	}
+	s.fileWarnings = map[string][]string{}
 	if s.entries, err = s.scan(); err != nil { // A directory that cannot be read is not an empty one.
 		s.errorsByApplication[s.Dir] = fmt.Sprintf("%v: no application changes until the user controld can read the directory", err)
 		return err
@@ -40,7 +42,6 @@ func (s *directorySync) run(ctx context.Context) (err error) {
 	covered := func(name, _ string) bool { return s.covers(name) || name == s.Dir }
 	maps.DeleteFunc(s.errorsByApplication, covered)
 	maps.DeleteFunc(s.deferredRemovalReasons, covered)
-	maps.DeleteFunc(s.fileWarnings, func(name string, _ []string) bool { return len(s.entries[name].files) == 0 })
 
 	changes := s.readChanges()
 	if err := s.checkUnchanged(); err != nil {
@@ -79,10 +80,9 @@ func (s *directorySync) readChanges() map[string][]byte {
 		}
 		var manifests []byte
 		if err == nil {
-			delete(s.fileWarnings, name)
 			manifests, err = e.readManifests(func(warning string) {
 				if len(s.fileWarnings[name]) < maxWarnings {
-					s.fileWarnings[name] = append(s.fileWarnings[name], warning)
+					s.fileWarnings[name] = append(s.fileWarnings[name], fmt.Sprintf("%.*s", maxFileWarningLength, warning))
 					s.Log.Warn("a part of a manifest is ignored", "application", name, "err", warning)
 				}
 			})
@@ -144,6 +144,7 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 		}
 		if !s.isSuperseded(r, e) {
 			r.setManifests(changes[name])
+			r.FileWarnings = s.fileWarnings[name]
 			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.fileMetadataHash, e.modTimeNanos, firstHold, "", ""
 		}
 		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.fileMetadataHash && s.peers[id] == "" })

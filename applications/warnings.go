@@ -11,6 +11,9 @@ import (
 // maxWarnings limits the warnings in a record, which must fit in a Secret together with the manifests.
 const maxWarnings = 20
 
+// maxFileWarningLength limits a warning about a file, in characters, for the same reason.
+const maxFileWarningLength = 400
+
 // WarningHandler passes the API server's warnings to the application whose object caused them. Set it as
 // WarningHandlerWithContext in the configuration of Applier.Dynamic.
 type WarningHandler struct{}

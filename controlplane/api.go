@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/clusternetworkpolicy"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
+	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
 )
@@ -113,6 +114,9 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		}
 		return err
 	})
+	if err := systemd.HideSocket(); err != nil { // p.vip.Listen has needed it.
+		return err
+	}
 	return api.Run(ctx)
 }
 

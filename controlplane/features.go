@@ -121,7 +121,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		reporter.Feature(),
 		remote.Server{
 			Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain,
-			Whatif: predictor.Report, Warnings: predictor.Warnings, Report: reporter.Page,
+			Whatif: predictor.Report, Warnings: predictor.Warnings, Report: reporter.Page, Redactor: reporter.NewRedactor,
 		}.Feature(),
 		diagnosis.Doctor{Peer: local, Status: p.status.Status, Catalog: supply.Supply.Catalog}.Feature(),
 		cis.Service{Peer: local, LeaderTasks: p.leader.Status, ControllerConfig: p.leader.ControllerConfig}.Feature(),

@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/minorupgrade"
 	"github.com/tripod-cluster/tripod/controlplane/internal/noproxy"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/hardening"
@@ -235,7 +236,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 		part(task.Name, task.Run)
 	}
 	started()
-	systemd.Notify(daemon.SdNotifyReady)
+	part("start", p.reportStart)
 	part("raft", p.bootstrap)
 	apiDone := make(chan struct{})
 	part("api", func(ctx context.Context) error {
@@ -249,6 +250,9 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	})
 
 	<-ctx.Done()
+	if errors.Is(context.Cause(ctx), feature.ErrRestart) {
+		systemd.Notify(daemon.SdNotifyReady) // A planned restart is no failed start.
+	}
 	systemd.Notify(daemon.SdNotifyStopping)
 	p.local.Log.Info("stopping")
 	<-leadDone // the virtual address and the tasks of the leader are let go first
@@ -273,6 +277,20 @@ func taskScope(id peer.Identity, runtimeDir string) feature.Scope {
 	return feature.HostService
 }
 
+// reportStart tells systemd that the start has ended. It waits until this peer serves, so that `systemctl restart` on one
+// peer after the other leaves a quorum serving. It does not wait for what only other hosts or an operator can bring about.
+func (p *Peer) reportStart(ctx context.Context) error {
+	if p.local.Identity.Phase != peer.PhaseMember { // init and join have more steps to take after the start, and wait themselves.
+		systemd.Notify(daemon.SdNotifyReady)
+	}
+	systemd.AllowStartTime(readiness.MaxStartTime)
+	p.local.Readiness.AwaitStart(ctx)
+	if ctx.Err() == nil {
+		systemd.Notify(daemon.SdNotifyReady)
+	}
+	return nil
+}
+
 func (p *Peer) runWatchdog(ctx context.Context) error {
 	return systemd.Watchdog(ctx, func() { p.local.Raft.Members(); p.local.Store.Revision() })
 }
@@ -294,6 +312,7 @@ const handOverFor = 2 * time.Second
 func (p *Peer) fatal(err error) {
 	if errors.Is(err, raftfsm.ErrReplaced) {
 		p.local.Log.Warn("restarting to join the restored cluster", "error", err)
+		systemd.Notify(daemon.SdNotifyReady) // A planned restart is no failed start.
 	} else {
 		p.local.Log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
 	}

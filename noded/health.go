@@ -74,7 +74,9 @@ func (h *healthChecker) fullStatus(ctx context.Context) Status {
 	s := h.checkComponents()
 	host := h.checkHost(ctx, &s)
 	if s.Heartbeat == "" && s.Absent == "" { // Otherwise the request would only time out.
-		s.Reachability = h.checkReachability(ctx)
+		if s.Reachability = h.checkReachability(ctx); s.Reachability == nil {
+			host = append(host, health.New(health.StatusIncomplete, s.Node, "no peer has answered whether it can connect to this node"))
+		}
 	}
 	// Reachability is not recorded here, because the peers monitor it.
 	s.Health = health.Limit(slices.Concat(<-quorum, host, s.Reachability.warnings(s.Node), s.Health), maxWarningsPerCode)

@@ -42,6 +42,9 @@ func (p Preflight) All(ctx context.Context) health.Report {
 
 func (p Preflight) checkPorts(ctx context.Context) (report health.Report) {
 	status, err := GetStatus(ctx)
+	if err != nil && !IsNotRunning(err) {
+		return append(report, health.CheckPort.Fail("cannot check the ports of the running noded: "+err.Error(), "try again, and see `noded status`"))
+	}
 	if err != nil {
 		return append(report, preflight.Port(p.Config.APIAddress(), "port in noded.yaml"), preflight.Port(p.Config.HealthAddress(), "healthPort in noded.yaml"))
 	}

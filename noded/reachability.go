@@ -48,7 +48,7 @@ func (r *Reachability) result() health.Result {
 		"open that port in the firewall, or set nodeIP in noded.yaml to an address that the peers reach and restart noded")
 }
 
-// checkReachability returns nil if the current peer does not answer, or runs a release without this check.
+// checkReachability returns nil if no peer answers.
 func (h *healthChecker) checkReachability(ctx context.Context) *Reachability {
 	current := h.node.Peers.Current()
 	others := slices.DeleteFunc(slices.Clone(h.node.Peers.Serving()), func(peer string) bool {
@@ -62,10 +62,12 @@ func (h *healthChecker) checkReachability(ctx context.Context) *Reachability {
 // delay every status.
 func collectReachability(current string, others []string, ask func(peer string) *Reachability) *Reachability {
 	combined := ask(current)
-	if combined == nil || combined.Reachable {
+	if combined != nil && combined.Reachable {
 		return combined
 	}
-	combined.FailedPeers = []string{current}
+	if combined != nil {
+		combined.FailedPeers = []string{current}
+	}
 	answers := make([]*Reachability, len(others))
 	var wg sync.WaitGroup
 	for i, peer := range others {
@@ -73,6 +75,9 @@ func collectReachability(current string, others []string, ask func(peer string) 
 	}
 	wg.Wait()
 	for i, answer := range answers {
+		if combined == nil {
+			combined = answer
+		}
 		switch {
 		case answer == nil:
 		case answer.Reachable:

@@ -14,6 +14,8 @@ func TestReachability_FailsOnlyIfNoPeerConnects(t *testing.T) {
 		text     string
 	}{
 		{map[string]bool{"a": true}, health.StatusOK, ""},
+		{map[string]bool{"c": true}, health.StatusOK, ""},
+		{map[string]bool{"c": false}, health.StatusFailed, "at c cannot"},
 		{map[string]bool{"a": false, "c": true}, health.StatusWarning, "at a cannot"},
 		{map[string]bool{"a": false, "c": false}, health.StatusFailed, "at a, c cannot"},
 	} {

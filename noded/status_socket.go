@@ -2,7 +2,10 @@ package noded
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"net/http"
+	"syscall"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -26,6 +29,11 @@ type connectionQuery struct {
 }
 
 var localDaemon = hostapi.Socket{Path: StatusSocket, Daemon: "noded", Timeout: 10 * time.Second}
+
+// IsNotRunning reports whether an error of GetStatus or AskConnection shows that no noded runs. A timeout does not.
+func IsNotRunning(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
+}
 
 // GetStatus returns the status of the noded that runs on this host.
 func GetStatus(ctx context.Context) (Status, error) {

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/cmd/internal/appinstall"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/supply/intake"
 )
 
@@ -28,11 +31,17 @@ directories, with their state and the peers on which each is installed.`,
   controld applications -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			all, err := listApplications(c.Context())
+			status, err := hostapi.Call(c.Context(), admin, applications.AllPeersRoute, hostapi.None{})
+			if errors.Is(err, hostapi.ErrUnsupported) { // The daemon has not restarted since its package was upgraded.
+				status.Applications, err = listApplications(c.Context())
+			}
 			if err != nil {
 				return err
 			}
-			return cli.Print(c, all, func(w io.Writer) error { return printApplications(w, all) })
+			for _, name := range slices.Sorted(maps.Keys(status.Unanswered)) {
+				c.PrintErrf("warning: the files on peer %s were not checked: %s\n", name, status.Unanswered[name])
+			}
+			return cli.Print(c, status.Applications, func(w io.Writer) error { return printApplications(w, status.Applications) })
 		},
 	})
 	cli.AddExplicitForm(c, "list", "  controld applications list -o json")

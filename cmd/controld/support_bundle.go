@@ -32,8 +32,10 @@ Secrets, keys, tokens and environment values are left out. The file index.txt
 in the archive lists everything that is missing or truncated.
 
 Run this command as root on any peer. It works without a quorum, with hosts
-down, and while controld is stopped. FILE must not exist. The exit code is 0
-whenever the archive was written, even if some hosts did not respond.`,
+down, and while controld is stopped. FILE must not exist.
+
+The exit code is 2 if the archive was written, but lacks a host, objects, the
+report or the journals.`,
 		Example: `  controld support-bundle /var/tmp/site.tar.gz
   controld support-bundle --node worker7 --max-size 50Mi worker7.tar.gz`,
 		ValidArgsFunction: cli.Files,
@@ -85,7 +87,13 @@ func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path 
 	}
 	_, err = fmt.Fprintf(out, "Wrote %s (%d KiB) with files from %d of %d hosts.\nItems listed in its index.txt: %s.\n",
 		path, (info.Size()+1023)/1024, result.Hosts-result.MissingHosts, result.Hosts, result.Totals)
-	return err
+	if err != nil {
+		return err
+	}
+	if !result.Complete {
+		return cli.Exit(cli.ExitDegraded, errors.New("the archive is usable, but incomplete: its index.txt says what is missing, and why"))
+	}
+	return nil
 }
 
 // createPrivateFile creates a new file with mode 0600, which appears only when it is complete. It checks the path before

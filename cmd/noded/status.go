@@ -36,6 +36,9 @@ Exit codes:
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := noded.GetStatus(cmd.Context())
+			if err != nil && !errors.Is(err, fs.ErrPermission) && !noded.IsNotRunning(err) {
+				return fmt.Errorf("noded is running, but its state is unknown: %w: try again, and see `journalctl -u noded`", err)
+			}
 			var causes []string
 			if err != nil {
 				s, causes = offline(load, err)

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -37,7 +36,7 @@ The exit code is 0 if the connection is allowed, and 1 if it is denied.`,
 			switch {
 			case errors.Is(err, fs.ErrPermission):
 				return errors.New("only root may query noded: use sudo")
-			case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
+			case noded.IsNotRunning(err):
 				return errors.New("noded is not running on this host: run `systemctl start noded`")
 			case err != nil:
 				return err

@@ -34,8 +34,10 @@ type Status struct {
 	Ready bool `json:"ready"`
 	// Waiting says what a peer that is not ready waits for.
 	Waiting string `json:"waiting,omitempty"`
-	Leader  string `json:"leader,omitempty"` // name of the leader, empty where none is known
-	Term    uint64 `json:"term"`
+	// Starting is set while a peer that has not served yet is expected to do so without help. It reports no other problem.
+	Starting bool   `json:"starting,omitempty"`
+	Leader   string `json:"leader,omitempty"` // name of the leader, empty where none is known
+	Term     uint64 `json:"term"`
 	// Revision is the store revision that this peer has applied.
 	Revision int64        `json:"revision"`
 	Peers    []PeerStatus `json:"peers"`

@@ -29,6 +29,9 @@ func (s Status) HealthWarnings(now time.Time) []health.Warning {
 // BasicWarnings evaluates the fields that are cheap to collect: readiness, peers, node conditions, leader tasks, the
 // store's size, snapshots and split brains.
 func (s Status) BasicWarnings() []health.Warning {
+	if s.Starting {
+		return []health.Warning{health.Newf(health.PeerStarting, s.Name, "this peer is starting: waiting for %s", s.Waiting)}
+	}
 	var w []health.Warning
 	if !s.Ready {
 		w = append(w, health.Newf(health.PeerNotServing, s.Name, "this peer is not serving: waiting for %s", s.Waiting))

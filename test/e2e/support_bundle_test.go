@@ -22,11 +22,12 @@ import (
 type bundleFiles map[string]string
 
 // collectBundle runs `controld support-bundle` on a host. The command's own output is stored as "output".
-func collectBundle(t *testing.T, host int) bundleFiles {
+func collectBundle(t *testing.T, host, wantExitCode int) bundleFiles {
 	t.Helper()
 	directory := strings.TrimSpace(in(t, host, "mktemp -d"))
 	defer in(t, host, "rm -r "+directory)
-	files := bundleFiles{"output": in(t, host, "controld support-bundle "+directory+"/b.tar.gz 2>&1")}
+	script := fmt.Sprintf("code=0; controld support-bundle %s/b.tar.gz 2>&1 || code=$?; [ $code = %d ]", directory, wantExitCode)
+	files := bundleFiles{"output": in(t, host, script)}
 	if got := strings.TrimSpace(in(t, host, "find "+directory+" -type f -printf '%f %m '")); got != "b.tar.gz 600" {
 		t.Errorf("got the files and modes %q, want only the bundle, with mode 600", got)
 	}
@@ -182,7 +183,7 @@ func TestSupportBundle_HasNoPlantedSecret(t *testing.T) {
 		return err
 	})
 
-	files := collectBundle(t, 1)
+	files := collectBundle(t, 1, 0)
 	planted.expectNoneIn(t, files)
 	files.expectAllHosts(t)
 	files.expect(t, "hosts/"+cluster.Host(2)+"/journal/noded.log", inJournal)
@@ -221,7 +222,7 @@ func TestSupportBundle_HostDoesNotRespond(t *testing.T) {
 		}
 		whole(t)
 	}()
-	files := collectBundle(t, 1)
+	files := collectBundle(t, 1, 2)
 	files.expect(t, "index.txt", "missing    hosts/"+cluster.Host(3)+": as a node, the host did not respond")
 	files.expect(t, "hosts/"+cluster.Host(2)+"/journal/noded.log", "level=INFO")
 }
@@ -238,7 +239,7 @@ func TestSupportBundle_WithoutQuorum(t *testing.T) {
 	message, remainder := planted.leakMessage("secret")
 	logAsNoded(t, 3, message)
 	check := func(host int, origin string) {
-		files := collectBundle(t, host)
+		files := collectBundle(t, host, 0)
 		planted.expectNoneIn(t, files)
 		files.expectAllHosts(t)
 		files.expect(t, "index.txt", origin)

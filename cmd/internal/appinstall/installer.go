@@ -103,7 +103,7 @@ func (i Installer) Install(ctx context.Context, dir string) error {
 		return fmt.Errorf("the cluster has no application %s: check that controld reads %s, and that nobody removed the file", i.Name, filepath.Dir(i.File))
 	}
 	fmt.Fprintf(i.Out, "application %s is applied: %d objects\n", i.Name, s.Objects)
-	if len(s.FailedJobs) > 0 {
+	if len(s.FailedJobs) > 0 || s.State == applications.Degraded {
 		_, _ = fmt.Fprintf(i.Out, "warning: %s\n", s.Problem)
 	}
 	return nil
@@ -182,7 +182,7 @@ func (i Installer) submitAndWait(ctx context.Context, request applications.Chang
 		var all []applications.Status
 		if all, err = poll(ctx); err == nil {
 			s, poll = i.find(all), i.list
-			if s.Name == "" || s.State == applications.Applied || request.Remove != "" && len(s.Peers) > 0 {
+			if s.Name == "" || s.State == applications.Applied || s.State == applications.Degraded || request.Remove != "" && len(s.Peers) > 0 {
 				return s, nil
 			}
 			if s.Waiting != "" && s.State != applications.Failing {

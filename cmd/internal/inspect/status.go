@@ -30,8 +30,8 @@ that has more than one replica.
 Exit codes:
   0  the cluster is healthy
   1  the command failed
-  2  a problem needs attention
-  3  this peer is running but not serving` + p.StatusHelp,
+  2  a problem needs attention, or a check got no answer
+  3  this peer is starting, or is running but not serving` + p.StatusHelp,
 		Example: p.examples(`  PROGRAM status
   PROGRAM status -o json`),
 		Args: cobra.NoArgs,
@@ -124,6 +124,7 @@ func PrintStatus(out io.Writer, st peer.Status) error {
 	if !slices.ContainsFunc(st.Operations, func(o operation.Status) bool { return o.Kind == operation.Readdress }) {
 		PrintAdvice(out, "note: ", warnings, health.ReaddressPlanned)
 	}
+	PrintAdvice(out, "note: ", warnings, health.PodsNotRunning)
 	printHostLossWarnings(out, st.HostLoss)
 	PrintAdvice(out, "", warnings, health.RecoveryKeyMissing)
 	t := cli.NewTable(out)

@@ -33,7 +33,10 @@ func (m *Manager) Connect(_ context.Context, server feature.APIServer) error {
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
 	}
-	m.watcher.Store(&applications.ManifestWatcher{Dir: m.Config.ApplicationsDir(), ID: m.Identity.ID, Store: m.recordStore(client), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
+	m.watcher.Store(&applications.ManifestWatcher{
+		Dir: m.Config.ApplicationsDir(), ID: m.Identity.ID, Store: m.recordStore(client), Jobs: client.BatchV1(),
+		Workloads: client, Log: m.Log, Peers: m.MemberNames,
+	})
 	return nil
 }
 
@@ -104,17 +107,11 @@ func (m *Manager) Apply(ctx context.Context, ready func()) error {
 // Routes returns the routes of `controld applications`.
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
-		hostapi.Handle(applications.StatusRoute, hostapi.NoRequest(m.listApplications)),
+		hostapi.Handle(applications.StatusRoute, hostapi.NoRequest(m.Status)),
+		hostapi.Handle(applications.AllPeersRoute, hostapi.NoRequest(m.serveAllPeers)),
+		hostapi.Handle(brokenRoute, hostapi.NoRequest(m.serveBroken)),
 		hostapi.Handle(applications.ChangeRoute, m.changeApplications),
 	}
-}
-
-func (m *Manager) listApplications(ctx context.Context) ([]applications.Status, error) {
-	watcher, err := m.manifestWatcher()
-	if err != nil {
-		return nil, err
-	}
-	return watcher.Status(ctx)
 }
 
 func (m *Manager) changeApplications(ctx context.Context, q applications.ChangeRequest) ([]applications.Status, error) {

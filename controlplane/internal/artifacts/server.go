@@ -74,7 +74,7 @@ func (s *Server) SupplyFeature() feature.Feature {
 		Metrics:      s.Metrics(),
 		NodeSettings: s.AddNodeSettings,
 		Details: func(ctx context.Context, status *peer.Status) (warnings []health.Warning) {
-			status.Supply, warnings = s.Status(ctx)
+			status.Supply, warnings = s.Status(ctx, status.Peers)
 			return warnings
 		},
 		Check: func(ctx context.Context, status *peer.Status) []health.Warning {

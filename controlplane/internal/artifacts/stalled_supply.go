@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/supply"
@@ -27,16 +28,18 @@ type supplyProgress struct {
 	since     time.Time
 }
 
-// warnings asks those of others that are reachable, and skips the ones that do not answer within a second.
+// warnings asks those of others that are reachable, and names the ones that do not answer.
 func (d *supplyStallDetector) warnings(ctx context.Context, others []supply.Peer, peers []peer.PeerStatus) []health.Warning {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2500*time.Millisecond)
 	defer cancel()
 	found := make([][]health.Warning, len(others))
 	var wg sync.WaitGroup
 	for i, other := range others {
 		if slices.ContainsFunc(peers, func(p peer.PeerStatus) bool { return p.Name == other.Name && p.Reachable }) {
 			wg.Go(func() {
-				if status, err := other.BlobStoreStatus(ctx); err == nil && d.isStalled(status) {
+				if status, err := other.BlobStoreStatus(ctx); err != nil {
+					found[i] = []health.Warning{feature.Unchecked(other.Name, "the supply of peer "+other.Name, err)}
+				} else if d.isStalled(status) {
 					found[i] = health.FromMessages(health.SupplyIncomplete, other.Name, status.Problem().Error())
 				}
 			})

@@ -1,12 +1,16 @@
 package artifacts
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
@@ -14,18 +18,29 @@ import (
 
 // warnings returns the problems of the supply, the current upgrade and the applications that need an operator's
 // attention.
-func (s *Server) warnings(ctx context.Context) (warnings []health.Warning) {
+func (s *Server) warnings(ctx context.Context, peers []peer.PeerStatus) (warnings []health.Warning) {
 	if err := s.Supply.LocalStatus().Problem(); err != nil && !s.Identity.Alone {
 		warnings = append(warnings, health.New(health.SupplyIncomplete, s.Identity.Name, err.Error()))
 	}
-	if plan, err := s.Upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
+	if plan, err := s.Upgrades.Plan(); err != nil {
+		warnings = append(warnings, feature.Unchecked("", "the upgrade", err))
+	} else if plan.Open() && !plan.Runs() {
 		first, _, _ := strings.Cut(plan.Stopped[0], "\n")
 		warnings = append(warnings, health.Newf(health.UpgradeStopped, "", "an upgrade has stopped (%s): see `controld upgrade status`", first))
 	}
 	if !s.Readiness.Ready() {
 		return warnings
 	}
-	all, _ := s.apps.Status(ctx) // API errors are reported elsewhere in the status
+	unreachable := func(name string) bool { // The status reports such a peer already.
+		return slices.ContainsFunc(peers, func(p peer.PeerStatus) bool { return p.Name == name && !p.Reachable })
+	}
+	all, unanswered, err := s.apps.StatusOnAllPeers(ctx, unreachable)
+	if err != nil {
+		return append(warnings, feature.Unchecked("", "the applications", err))
+	}
+	for _, name := range slices.Sorted(maps.Keys(unanswered)) {
+		warnings = append(warnings, feature.Unchecked(name, "the applications directory of peer "+name, unanswered[name]))
+	}
 	return append(warnings, applicationWarnings(s.Identity.Name, all)...)
 }
 
@@ -34,11 +49,15 @@ func applicationWarnings(peerName string, all []applications.Status) (warnings [
 	for _, a := range all {
 		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
 			host := ""
-			if a.State == applications.Broken { // The other peers do not know.
-				host = peerName
+			if a.State == applications.Broken {
+				host = cmp.Or(a.BrokenOn, peerName)
 			}
 			// The package diagnostics/remote relies on this format to hide the error from API users.
 			warnings = append(warnings, health.Newf(health.ApplicationFailing, host, "application %s is %s (%s): see `controld applications`", a.Name, a.State, first).WithSubject(a.Name))
+		}
+		for _, object := range a.DegradedObjects {
+			warnings = append(warnings, health.Newf(health.ApplicationFailing, "",
+				"%s of application %s is missing or cannot create pods: see `controld applications`", object, a.Name).WithSubject(object))
 		}
 		for _, job := range a.FailedJobs {
 			warnings = append(warnings, health.Newf(health.ApplicationFailing, "", "Job %s of application %s has failed: see `controld applications`", job, a.Name).WithSubject(job))
@@ -48,12 +67,15 @@ func applicationWarnings(peerName string, all []applications.Status) (warnings [
 }
 
 // Status returns the supply section of `controld status`, and the warnings whose messages it contains.
-func (s *Server) Status(ctx context.Context) (*peer.SupplyStatus, []health.Warning) {
-	warnings := s.warnings(ctx)
-	out := &peer.SupplyStatus{Worries: health.Messages(warnings)}
-	if c, err := s.Supply.Catalog(); err == nil {
+func (s *Server) Status(ctx context.Context, peers []peer.PeerStatus) (*peer.SupplyStatus, []health.Warning) {
+	warnings := s.warnings(ctx, peers)
+	out := &peer.SupplyStatus{}
+	if c, err := s.Supply.Catalog(); err != nil {
+		warnings = append(warnings, feature.Unchecked("", "the supply", err))
+	} else {
 		out.Packages, out.Images = c.Packages, c.Images
 	}
+	out.Worries = health.Messages(warnings)
 	out.Used, out.Room = s.Supply.Shelf.Space()
 	return out, warnings
 }

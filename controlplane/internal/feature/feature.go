@@ -60,6 +60,12 @@ func AddProblems(s *peer.Status, warnings []health.Warning) []health.Warning {
 	return warnings
 }
 
+// Unchecked returns the warning for a check that got an error or no answer, which proves neither health nor an outage.
+// subject completes "cannot check". host is the host that did not answer, or "".
+func Unchecked(host, subject string, err error) health.Warning {
+	return health.Newf(health.StatusIncomplete, host, "cannot check %s: %v", subject, err).WithSubject(subject)
+}
+
 // WarningsByNode returns a warning for each message. If a message starts with "node NAME", that node is its host.
 func WarningsByNode(code health.Code, messages []string) []health.Warning {
 	warnings := health.FromMessages(code, "", messages...)

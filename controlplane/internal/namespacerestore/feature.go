@@ -15,14 +15,18 @@ import (
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
 
-// Feature warns of held namespaces. Other checks report an API that does not answer.
+// Feature warns of held namespaces.
 func Feature(connect func() (kubernetes.Interface, error)) feature.Feature {
 	return feature.Feature{Check: func(ctx context.Context, _ *peer.Status) []health.Warning {
+		const subject = "the imported namespaces"
 		client, err := connect()
 		if err != nil {
-			return nil
+			return []health.Warning{feature.Unchecked("", subject, err)}
 		}
-		names := UnstartedImports(ctx, client)
+		names, err := UnstartedImports(ctx, client)
+		if err != nil {
+			return []health.Warning{feature.Unchecked("", subject, err)}
+		}
 		if len(names) == 0 {
 			return nil
 		}
@@ -30,16 +34,16 @@ func Feature(connect func() (kubernetes.Interface, error)) feature.Feature {
 	}}
 }
 
-// UnstartedImports returns the namespaces that wait for `controld import start`, or nil if the API does not answer.
-func UnstartedImports(ctx context.Context, client kubernetes.Interface) (names []string) {
+// UnstartedImports returns the namespaces that wait for `controld import start`.
+func UnstartedImports(ctx context.Context, client kubernetes.Interface) (names []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	list, err := client.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: namespacerestore.UnstartedImports, ResourceVersion: "0"})
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	for _, namespace := range list.Items {
 		names = append(names, namespace.Name)
 	}
-	return names
+	return names, nil
 }

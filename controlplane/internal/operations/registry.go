@@ -56,16 +56,13 @@ func (r *Registry) List(ctx context.Context, kinds ...operation.Kind) ([]operati
 	return slices.Concat(found...), errors.Join(errs...)
 }
 
-// Status returns all operations that it can read within a second. Health checks report why a feature is unreadable.
-func (r *Registry) Status(ctx context.Context) []operation.Status {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
+// Status returns all unfinished operations. With an error, it returns those that it could read.
+func (r *Registry) Status(ctx context.Context) ([]operation.Status, error) {
 	var kinds []operation.Kind
 	for _, rule := range operation.Table {
 		kinds = append(kinds, rule.Kind)
 	}
-	found, _ := r.List(ctx, kinds...)
-	return found
+	return r.List(ctx, kinds...)
 }
 
 // Suspended reports whether operations of a kind must wait for another one, or whether that is unknown.

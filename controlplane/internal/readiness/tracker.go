@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
@@ -17,6 +18,7 @@ type Raft interface {
 	Leader() (raftfsm.PeerID, uint64)
 	Members() []raftfsm.Member
 	MustYield() (yield, checked bool)
+	Status(context.Context) raftfsm.Status
 }
 
 // Tracker records what a peer is waiting for. It is safe for concurrent use.
@@ -25,6 +27,8 @@ type Tracker struct {
 	storeSync *StoreSync
 	peerPort  int
 	log       *slog.Logger
+
+	startEnded atomic.Bool
 
 	mu         sync.Mutex
 	waitingFor string

@@ -3,6 +3,7 @@ package systemd
 import (
 	"context"
 	"log/slog"
+	"net"
 	"os"
 	"time"
 
@@ -11,8 +12,7 @@ import (
 
 const notifySocketEnv = "NOTIFY_SOCKET"
 
-// notifySocket is the path of systemd's notification socket. It is saved because the API server removes it from the
-// environment when it starts.
+// notifySocket is the path of systemd's notification socket. It is saved because HideSocket removes it from the environment.
 var notifySocket = os.Getenv(notifySocketEnv)
 
 // Notify sends an sd_notify message to systemd.
@@ -20,14 +20,20 @@ func Notify(state string) {
 	if notifySocket == "" {
 		return // not running under systemd
 	}
-	if err := os.Setenv(notifySocketEnv, notifySocket); err != nil {
+	conn, err := net.Dial("unixgram", notifySocket)
+	if err != nil {
 		slog.Error("cannot notify systemd", "state", state, "error", err)
 		return
 	}
-	if _, err := daemon.SdNotify(false, state); err != nil {
+	defer conn.Close()
+	if _, err := conn.Write([]byte(state)); err != nil {
 		slog.Error("cannot notify systemd", "state", state, "error", err)
 	}
 }
+
+// HideSocket leaves Notify as the only way to reach systemd. Upstream's API server would otherwise report READY as soon as
+// it listens, which is before it serves.
+func HideSocket() error { return os.Unsetenv(notifySocketEnv) }
 
 // Watchdog pings the systemd watchdog until ctx is cancelled. It calls probe before each ping, so a probe that hangs
 // makes systemd restart the process.

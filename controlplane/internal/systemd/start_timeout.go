@@ -22,6 +22,13 @@ const (
 // Loading a large store from a slow disk takes long, and a restart would not help. A hung process gets no extension.
 func ExtendStartTimeout(ctx context.Context) { extendWhileBusy(ctx, readUsage, Notify) }
 
+// AllowStartTime gives the start at least d more time, whether or not the process is busy.
+func AllowStartTime(d time.Duration) { Notify(extendTimeout(d + timeoutExtension)) }
+
+func extendTimeout(d time.Duration) string {
+	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", d.Microseconds())
+}
+
 // resourceUsage is the CPU time and disk reads of the process so far.
 type resourceUsage struct {
 	cpuTime    time.Duration
@@ -54,7 +61,7 @@ func extendWhileBusy(ctx context.Context, readUsage func() (resourceUsage, error
 			return
 		}
 		if now.blocksRead != last.blocksRead || now.cpuTime-last.cpuTime > time.Duration(idleCPUShare*float64(timeoutExtensionInterval)) {
-			notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", timeoutExtension.Microseconds()))
+			notify(extendTimeout(timeoutExtension))
 		}
 		last = now
 	}

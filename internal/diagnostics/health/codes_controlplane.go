@@ -26,6 +26,17 @@ var (
 		NextStep: "Fix the other problems that the peer reports. If there are none, read `journalctl -u controld` there.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
 	})
+	PeerStarting = define(Definition{
+		Code: "peer-starting", Severity: SeverityWarning, OnDemand: true,
+		Title:    "A peer is starting",
+		NextStep: "Wait until it serves before you restart another peer.",
+		Page:     "operate/node-maintenance.md",
+	})
+	StatusIncomplete = define(Definition{
+		Code: "status-incomplete", Severity: SeverityWarning, OnDemand: true,
+		Title:    "A check of the status got no answer",
+		NextStep: "Run the command again. If this remains, check the load of the host that did not answer, and read `journalctl -u controld` there.",
+	})
 	PeerUnreachable = define(Definition{
 		Code: "peer-unreachable", Severity: SeverityCritical, Alert: "TripodPeerDown",
 		Title:    "A peer does not answer",
@@ -196,7 +207,7 @@ var (
 	})
 	ApplicationFailing = define(Definition{
 		Code: "application-failing", Severity: SeverityWarning,
-		Title:    "An application or one of its Jobs has failed",
+		Title:    "An application or one of its workloads has failed",
 		NextStep: "Read the full error in `controld applications`, and correct the manifests or the package.",
 		Page:     "troubleshoot/troubleshooting-upgrades.md",
 	})

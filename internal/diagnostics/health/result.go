@@ -30,7 +30,12 @@ func (c Check) Pass(message string) Result {
 	return Result{Check: string(c), Status: StatusOK, Message: message}
 }
 
-// Skip returns a result that says why the check did not run, or could not decide.
+// Incomplete returns the result of a check that got an error or no answer. Unlike a skipped check, it counts as a problem.
+func (c Check) Incomplete(message string) Result {
+	return c.Found(New(DoctorIncomplete, "", message).WithSubject(string(c)))
+}
+
+// Skip returns a result that says why the check does not apply, or why another finding prevents it.
 func (c Check) Skip(reason string) Result {
 	return Result{Check: string(c), Status: StatusSkipped, Message: reason}
 }

@@ -19,7 +19,7 @@ func (a *API) checkAggregatedAPIs(ctx context.Context) []health.Result {
 	check := health.CheckAggregatedAPIs
 	apis, err := list[apiregistrationv1.APIService](ctx, a, "/apis/apiregistration.k8s.io/v1/apiservices")
 	if err != nil {
-		return []health.Result{check.Skip("cannot list the APIServices: " + err.Error())}
+		return []health.Result{check.Incomplete("cannot list the APIServices: " + err.Error())}
 	}
 	if apis = slices.DeleteFunc(apis, func(api apiregistrationv1.APIService) bool { return api.Spec.Service == nil }); len(apis) == 0 {
 		return []health.Result{check.Skip("the cluster has none")}

@@ -26,12 +26,21 @@ type Doctor struct {
 
 // Feature serves the operator and the other peers.
 func (d Doctor) Feature() feature.Feature {
-	return feature.Feature{Routes: []hostapi.Handler{
+	return feature.Feature{Details: d.podNotes, Routes: []hostapi.Handler{
 		hostapi.Handle(doctor.InspectPeerRoute, func(ctx context.Context, _ hostapi.None) (doctor.Inspection, error) {
 			return d.inspect(ctx), nil
 		}),
 		hostapi.Handle(doctor.RunRoute, d.run),
 	}}
+}
+
+// podNotes adds the pods that do not run yet to the status. They do not change its exit code.
+func (d Doctor) podNotes(context.Context, *peer.Status) []health.Warning {
+	_, _, pods, err := d.API.CachedNodesAndPods()
+	if err != nil || d.Identity.Alone { // The status says that this peer does not serve, or runs a test restore.
+		return nil
+	}
+	return append(StuckPodNotes(pods, time.Now()), startingPodsNote(pods, time.Now())...)
 }
 
 func (d Doctor) run(ctx context.Context, options doctor.Options) (doctor.Report, error) {
@@ -54,7 +63,7 @@ func (d Doctor) inspect(ctx context.Context) doctor.Inspection {
 	go func() { vip <- hostprobe.VirtualIP(ctx, d.Identity.Cluster.VIP, d.Config.APIPort) }()
 	results := health.Run(
 		func() []health.Result {
-			return health.CheckStatus.FromWarnings(slices.DeleteFunc(d.Status(ctx).Health, isClusterAdvice))
+			return health.CheckStatus.FromWarnings(slices.DeleteFunc(d.Status(ctx).Health, isLeftToOthers))
 		},
 		func() []health.Result {
 			return hostprobe.Disks(d.Identity.Name, health.PeerMaxFsync, d.Config.StateDir)
@@ -64,6 +73,11 @@ func (d Doctor) inspect(ctx context.Context) doctor.Inspection {
 	)
 	probe := <-vip
 	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results, VIP: probe}
+}
+
+// isLeftToOthers also selects the problems of storage pools, of which each node has a more recent view.
+func isLeftToOthers(w health.Warning) bool {
+	return isClusterAdvice(w) || w.Code == health.StoragePoolFailing
 }
 
 // isClusterAdvice selects the notes that explain no fault of a host, such as a missing recovery key.

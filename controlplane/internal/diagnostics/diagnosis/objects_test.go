@@ -99,3 +99,15 @@ func TestStuckPodNotes_CountsByCause(t *testing.T) {
 		t.Errorf("got %+v, want only the notes %q", notes, want)
 	}
 }
+
+func TestStartingPodsNote_CountsWhatIsNotStuck(t *testing.T) {
+	now := time.Now()
+	pending := func(name string, age time.Duration) *corev1.Pod {
+		meta := metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: metav1.NewTime(now.Add(-age))}
+		return &corev1.Pod{ObjectMeta: meta, Status: corev1.PodStatus{Phase: corev1.PodPending}}
+	}
+	got := startingPodsNote(podtable.FromPods([]*corev1.Pod{pending("new", time.Second), pending("stuck", time.Hour)}), now)
+	if want := "starting or not ready: 1 of 2 pods (shop/new)"; len(got) != 1 || got[0].Message != want {
+		t.Errorf("got %v, want %q", got, want)
+	}
+}

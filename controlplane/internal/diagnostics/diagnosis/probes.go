@@ -109,7 +109,7 @@ func (c Coordinator) supplyImages() ([]doctor.Image, []health.Result) {
 	}
 	catalog, err := c.Catalog()
 	if err != nil {
-		return nil, skipOn("", "cannot read the supply's catalog: "+err.Error(), health.CheckImagePull)
+		return nil, []health.Result{health.CheckImagePull.Incomplete("cannot read the supply's catalog: " + err.Error())}
 	}
 	images := chooseImages(catalog.Items)
 	if len(images) == 0 {

@@ -32,6 +32,22 @@ func StuckPodNotes(pods []*podtable.Row, now time.Time) (notes []health.Warning)
 	return notes
 }
 
+// startingPodsNote counts the pods that are not ready yet, and that StuckPodNotes leaves out.
+func startingPodsNote(pods []*podtable.Row, now time.Time) []health.Warning {
+	var names []string
+	for _, pod := range pods {
+		if !pod.Ready() && !pod.Terminal() && pod.DeletionTimestamp == nil && stuckCause(pod.Pod(), now) == "" {
+			names = append(names, pod.Namespace+"/"+pod.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	const cause = "starting or not ready"
+	note := health.Newf(health.PodsNotRunning, "", "%s: %d of %d pods (%s)", cause, len(names), len(pods), listNames(names))
+	return []health.Warning{note.WithSubject(cause)}
+}
+
 func stuckCause(pod *corev1.Pod, now time.Time) string {
 	if pod.DeletionTimestamp != nil || len(pod.Spec.SchedulingGates) > 0 {
 		return ""

@@ -38,7 +38,7 @@ func checkVirtualIP(responded []inspectedHost, peerCount int, hasQuorum bool) (r
 		case probe.ConnectError != "":
 			result = check.Found(health.Newf(health.VIPUnreachable, name, "cannot connect to the API at the virtual IP %s: %s", probe.Address, probe.ConnectError))
 		case probe.ProbeError != "":
-			result = check.Skip("cannot send an ARP or NDP request: " + probe.ProbeError)
+			result = check.Incomplete("cannot send an ARP or NDP request: " + probe.ProbeError)
 		case foreign >= 0:
 			result = check.Skip("the machine that answers for the address may be a peer that could not be checked")
 		}

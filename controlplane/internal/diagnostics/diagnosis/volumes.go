@@ -22,7 +22,7 @@ func (a *API) checkVolumeNodes(ctx context.Context, nodes []hostclient.Host) (re
 	}
 	volumes, err := list[corev1.PersistentVolume](ctx, a, "/api/v1/persistentvolumes")
 	if err != nil {
-		return []health.Result{check.Skip("cannot list the PersistentVolumes: " + err.Error())}
+		return []health.Result{check.Incomplete("cannot list the PersistentVolumes: " + err.Error())}
 	}
 	// Names count as well as labels, because a Node that has just registered may lack the driver's label.
 	existing := sets.New[string]()

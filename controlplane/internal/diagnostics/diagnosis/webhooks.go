@@ -44,7 +44,7 @@ func (a *API) checkWebhooks(ctx context.Context) []health.Result {
 	for _, kind := range []string{"mutatingwebhookconfiguration", "validatingwebhookconfiguration"} {
 		configurations, err := list[admissionv1.ValidatingWebhookConfiguration](ctx, a, "/apis/admissionregistration.k8s.io/v1/"+kind+"s")
 		if err != nil {
-			return []health.Result{health.CheckWebhooks.Skip("cannot list the webhooks: " + err.Error())}
+			return []health.Result{health.CheckWebhooks.Incomplete("cannot list the webhooks: " + err.Error())}
 		}
 		for _, configuration := range configurations {
 			for _, hook := range configuration.Webhooks {

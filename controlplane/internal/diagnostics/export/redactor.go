@@ -20,9 +20,9 @@ import (
 // redactorTimeout leaves the daemon time to collect a report before reportFromDaemon gives up.
 const redactorTimeout = 40 * time.Second
 
-// newRedactor returns a redactor that knows the cluster's secret values. It needs no quorum, and reads every Secret and
+// NewRedactor returns a redactor that knows the cluster's secret values. It needs no quorum, and reads every Secret and
 // pod. The redactor is never nil. An error means that it lacks some values.
-func (r Reporter) newRedactor(ctx context.Context) (*redact.Redactor, error) {
+func (r Reporter) NewRedactor(ctx context.Context) (*redact.Redactor, error) {
 	ctx, cancel := context.WithTimeout(ctx, redactorTimeout)
 	defer cancel() // This stops the clients of KMS plugins.
 	objects := r.Store

@@ -14,7 +14,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/diagnosis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
@@ -69,7 +68,7 @@ func (r Reporter) Feature() feature.Feature {
 
 // Page returns the redacted HTML page.
 func (r Reporter) Page(ctx context.Context) ([]byte, error) {
-	redactor, err := r.newRedactor(ctx)
+	redactor, err := r.NewRedactor(ctx)
 	in := r.collectReport(ctx)
 	in.RedactionError = err
 	var page bytes.Buffer
@@ -107,7 +106,6 @@ func (r Reporter) collectReport(ctx context.Context) report.Input {
 	collector := report.Collector{Hosts: hosts, Target: r.Hosts.Target, LocalHistory: r.History}
 	if kube, _, pods, err := r.API.CachedNodesAndPods(); err == nil { // The collector reports a missing API server.
 		collector.Kube, collector.Pods = kube, pods
-		in.Warnings = append(in.Warnings, diagnosis.StuckPodNotes(pods, in.Time)...)
 	}
 	collector.Complete(ctx, &in)
 	return in

@@ -3,6 +3,7 @@ package problems
 import (
 	"encoding/json"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
@@ -20,14 +21,14 @@ func encodeWarnings(warnings []health.Warning, q query) (json.RawMessage, error)
 	return json.Marshal(health.Messages(health.Problems(warnings)))
 }
 
-// decodeWarnings accepts both formats. It returns nil for anything else.
+// decodeWarnings accepts both formats. Anything else leaves the state of the peer unknown.
 func decodeWarnings(body json.RawMessage, peer string) (warnings []health.Warning) {
 	var messages []string
 	if json.Unmarshal(body, &messages) == nil {
 		return health.FromMessages(health.Unclassified, peer, messages...)
 	}
-	if json.Unmarshal(body, &warnings) != nil {
-		return nil
+	if err := json.Unmarshal(body, &warnings); err != nil {
+		return []health.Warning{feature.Unchecked(peer, "peer "+peer, err)}
 	}
 	return warnings
 }

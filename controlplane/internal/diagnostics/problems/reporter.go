@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/kerneltables"
@@ -29,10 +30,8 @@ import (
 // every peer.
 var problemsRoute = hostapi.Define[query, json.RawMessage](hostapi.Spec{Path: "/tripod/v1/problems", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
-// answerTimeout is how long another peer may take to answer before it counts as not serving.
+// answerTimeout is how long another peer may take to answer.
 const answerTimeout = 2500 * time.Millisecond
-
-var errNoAnswer = errors.New("the peer did not answer in time")
 
 // Raft is the part of raftfsm.Node that this package uses.
 type Raft interface {
@@ -51,6 +50,8 @@ type Reporter struct {
 	Nodes       *reachability.Monitor
 	// Waiting returns what this peer waits for before it serves, or "" if it serves.
 	Waiting func() string
+	// Starting reports whether this peer is still starting.
+	Starting func() bool
 	// HostChecks returns the warnings of other components about this host.
 	HostChecks func() []health.Warning
 	// WithSince adds the time at which this peer first saw each warning.
@@ -92,6 +93,9 @@ func (r *Reporter) Routes() []hostapi.Handler {
 
 // serveProblems returns the problems of this host and of its leader tasks to another peer.
 func (r *Reporter) serveProblems(_ context.Context, q query) (json.RawMessage, error) {
+	if r.Starting() {
+		return encodeWarnings([]health.Warning{health.Newf(health.PeerStarting, r.Identity.Name, "peer %s is starting", r.Identity.Name)}, q)
+	}
 	warnings := r.WithSince(append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...))
 	if waiting := r.Waiting(); waiting != "" {
 		warnings = append(warnings, health.Newf(health.PeerNotServing, r.Identity.Name, "peer %s is not serving: waiting for %s", r.Identity.Name, waiting))
@@ -114,7 +118,7 @@ func failingTasks(leader string, tasks []peer.DutyStatus) []health.Warning {
 // OtherPeerProblems fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
 // separately.
 func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatus) []health.Warning {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, errNoAnswer)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	members := r.Raft.Members()
 	found := make([][]health.Warning, len(members))
@@ -128,20 +132,21 @@ func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatu
 	return slices.Concat(found...)
 }
 
-// fetchPeerProblems fetches the problems of one peer. It returns nil if the peer runs a release without the route, or if ctx
-// ends for another reason than errNoAnswer, because neither proves a problem.
+// fetchPeerProblems fetches the problems of one peer. Only a refusal proves that the peer does not serve. After a timeout
+// or another error, its state is unknown.
 func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []health.Warning {
 	body, err := hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: url}, problemsRoute, wholeWarnings)
 	if err == nil {
 		return decodeWarnings(body, name)
 	}
+	if errors.Is(err, hostapi.ErrUnsupported) {
+		return nil
+	}
 	status, responded := errors.AsType[*hostapi.StatusError](err)
-	// A starting peer opens its port before it answers there.
-	silent := errors.Is(err, hostapi.ErrUnreachable) && errors.Is(context.Cause(ctx), errNoAnswer)
-	if silent || errors.Is(err, syscall.ECONNREFUSED) || responded && status.Code == http.StatusServiceUnavailable {
+	if errors.Is(err, syscall.ECONNREFUSED) || responded && status.Code == http.StatusServiceUnavailable {
 		return []health.Warning{health.Newf(health.PeerNotServing, name, "peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
 	}
-	return nil
+	return []health.Warning{feature.Unchecked(name, "peer "+name, err)}
 }
 
 // LacksServingCertificate reports whether a node that has been Ready for five minutes lists no valid serving

@@ -78,6 +78,7 @@ func TestProblems_BetweenMixedVersions(t *testing.T) {
 	current := httptest.NewServer(handlerOf(&Reporter{
 		Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
 		Waiting:    func() string { return "" },
+		Starting:   func() bool { return false },
 		HostChecks: func() []health.Warning { return local },
 		WithSince:  func(w []health.Warning) []health.Warning { return tracker.WithSince("host", time.Now(), w) },
 	}))
@@ -97,31 +98,41 @@ func TestProblems_BetweenMixedVersions(t *testing.T) {
 	}
 }
 
-func TestProblems_StartingPeerIsNotHealthy(t *testing.T) {
-	for name, newHandler := range map[string]func(expire func()) http.HandlerFunc{
-		"it does not answer": func(expire func()) http.HandlerFunc {
-			return func(_ http.ResponseWriter, r *http.Request) { expire(); <-r.Context().Done() }
-		},
-		"it refuses requests": func(func()) http.HandlerFunc {
-			return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
-		},
-		"it is not ready": func(func()) http.HandlerFunc {
-			return handlerOf(&Reporter{
-				Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
-				Waiting:    func() string { return "the API server" },
-				HostChecks: func() []health.Warning { return nil },
-				WithSince:  func(w []health.Warning) []health.Warning { return w },
-			}).ServeHTTP
-		},
+func TestProblems_OnlyARefusalIsAnOutage(t *testing.T) {
+	notReady := func(starting bool) http.HandlerFunc {
+		return handlerOf(&Reporter{
+			Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
+			Waiting:    func() string { return "the API server" },
+			Starting:   func() bool { return starting },
+			HostChecks: func() []health.Warning { return nil },
+			WithSince:  func(w []health.Warning) []health.Warning { return w },
+		}).ServeHTTP
+	}
+	answer := func(code int, body string) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, code) }
+	}
+	for name, test := range map[string]struct {
+		serve http.HandlerFunc // nil for a peer that does not answer in time
+		want  health.Code
+	}{
+		"it does not answer":      {want: health.StatusIncomplete},
+		"it rejects this peer":    {serve: answer(http.StatusUnauthorized, ""), want: health.StatusIncomplete},
+		"its answer is not valid": {serve: answer(http.StatusOK, "{}"), want: health.StatusIncomplete},
+		"it refuses requests":     {serve: answer(http.StatusServiceUnavailable, ""), want: health.PeerNotServing},
+		"it is not ready":         {serve: notReady(false), want: health.PeerNotServing},
+		"it is starting":          {serve: notReady(true), want: health.PeerStarting},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithCancelCause(t.Context())
-			defer cancel(nil)
-			starting := httptest.NewServer(newHandler(func() { cancel(errNoAnswer) }))
-			defer starting.Close()
-			got := fetchPeerProblems(ctx, starting.Client(), "a", starting.URL)
-			if !slices.ContainsFunc(got, func(w health.Warning) bool { return w.Code == health.PeerNotServing && w.Host == "a" }) {
-				t.Errorf("got %v, want a warning that peer a does not serve", got)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if test.serve == nil {
+				test.serve = func(_ http.ResponseWriter, r *http.Request) { cancel(); <-r.Context().Done() }
+			}
+			other := httptest.NewServer(test.serve)
+			defer other.Close()
+			got := fetchPeerProblems(ctx, other.Client(), "a", other.URL)
+			if !slices.ContainsFunc(got, func(w health.Warning) bool { return w.Code == test.want && w.Host == "a" }) {
+				t.Errorf("got %v, want %s for peer a", got, test.want)
 			}
 		})
 	}

@@ -38,9 +38,15 @@ type history struct {
 	lastProbe, firstFailure time.Time
 	failures                int
 	lastError               error
+	// unconfirmed is set while the node's readiness dates from before this peer's start, and no probe has succeeded since.
+	// After a recovery or an outage, such a node may be long dead, so one failure counts.
+	unconfirmed bool
 }
 
 func (h history) unreachable() bool {
+	if h.unconfirmed {
+		return h.failures > 0
+	}
 	return h.failures >= minFailures && (!errors.Is(h.lastError, syscall.ECONNREFUSED) || h.lastProbe.Sub(h.firstFailure) >= restartGrace)
 }
 
@@ -52,6 +58,7 @@ type Monitor struct {
 
 	mu      sync.Mutex
 	targets map[target]history
+	started time.Time // zero unless Run has been called
 }
 
 // NewMonitor returns a monitor of the nodes that the function lists.
@@ -61,6 +68,9 @@ func NewMonitor(nodes func() []*corev1.Node) *Monitor {
 
 // Run probes nodes until ctx is cancelled.
 func (m *Monitor) Run(ctx context.Context) error {
+	m.mu.Lock()
+	m.started = time.Now()
+	m.mu.Unlock()
 	ticker := time.NewTicker(roundInterval)
 	defer ticker.Stop()
 	for {
@@ -82,7 +92,11 @@ func (m *Monitor) syncTargets() {
 	current := make(map[target]history, len(nodes))
 	for _, node := range nodes {
 		if t := (target{node.Name, kubeletAddress(node)}); t.address != "" && kubenode.IsReady(node) {
-			current[t] = m.targets[t]
+			h, known := m.targets[t]
+			if reported := kubenode.ReadyCondition(node).LastHeartbeatTime; !known && !reported.IsZero() {
+				h.unconfirmed = reported.Time.Before(m.started)
+			}
+			current[t] = h
 		}
 	}
 	m.targets = current
@@ -122,31 +136,43 @@ func (m *Monitor) record(t target, err error) {
 	h := m.targets[t]
 	h.lastProbe, h.lastError = time.Now(), err
 	if err == nil {
-		h.failures = 0
+		h.failures, h.unconfirmed = 0, false
 	} else if h.failures++; h.failures == 1 {
 		h.firstFailure = h.lastProbe
 	}
 	m.targets[t] = h
 }
 
-// unreachable returns the targets that this peer cannot reach.
-func (m *Monitor) unreachable() []target {
+// doubtful returns the targets that this peer cannot reach, and those that are unconfirmed.
+func (m *Monitor) doubtful() []target {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var found []target
 	for t, h := range m.targets {
-		if h.unreachable() {
+		if h.unreachable() || h.unconfirmed {
 			found = append(found, t)
 		}
 	}
 	return found
 }
 
-// recheck clears the failures of unreachable targets that answer now.
+// recheck clears the failures of unreachable targets that answer now, and probes the unconfirmed ones.
 func (m *Monitor) recheck(ctx context.Context) {
-	m.probe(ctx, m.unreachable(), recheckTimeout, func(t target, err error) {
-		if err == nil {
-			m.record(t, nil)
+	m.mu.Lock()
+	running := !m.started.IsZero()
+	m.mu.Unlock()
+	if running { // A test restore must not contact the nodes.
+		m.syncTargets()
+	}
+	if ctx.Err() != nil { // The probes would fail without any fault of a node.
+		return
+	}
+	m.probe(ctx, m.doubtful(), recheckTimeout, func(t target, err error) {
+		m.mu.Lock()
+		unconfirmed := m.targets[t].unconfirmed
+		m.mu.Unlock()
+		if err == nil || unconfirmed {
+			m.record(t, err)
 		}
 	})
 }

@@ -131,3 +131,20 @@ func TestServeNodeProbe_ProbesOnlyTheCaller(t *testing.T) {
 }
 
 func resultsOf(m *Monitor) http.HandlerFunc { return m.Routes(nil, nil)[0].ServeHTTP }
+
+func TestMonitor_ProbesAtOnceWhatWasReadyBeforeTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, probes := newTestMonitor(2, noRoute)
+		for _, node := range m.nodes() {
+			node.Status.Conditions[0].LastHeartbeatTime = metav1.NewTime(time.Now().Add(-time.Hour))
+		}
+		if m.Unreachable(t.Context(), nil, nil); probes.Load() > 0 {
+			t.Errorf("got %d probes without Run, as in a test restore, want none", probes.Load())
+		}
+		go func() { _ = m.Run(t.Context()) }()
+		synctest.Wait()
+		if got := m.Unreachable(t.Context(), nil, nil); len(got) != 1 || got["n0"] == "" {
+			t.Errorf("got %v, want only the dead node n0", got)
+		}
+	})
+}

@@ -22,6 +22,7 @@ var allowedWaits = compileAllowlist(`(claim NAME waits for )?`,
 	// Pods
 	`pod NAME (to be deleted|to terminate: it is being deleted|which failed|to be released for scheduling|to be scheduled)`,
 	`pod NAME to start(: container NAME(: [A-Z][A-Za-z]+| exited with code \d+))?`,
+	`pod NAME to start: (container NAME: CreateContainerConfigError|its last warning is FailedMount: volume "NAME"): `+missingObject,
 	`pod NAME to be ready: (readiness gate NAME|container NAME is running, but its readiness or startup probe has not passed)`,
 	`\d+ more pods? to be ready|its deletion waits for finalizer NAME`,
 
@@ -51,6 +52,9 @@ var allowedWaits = compileAllowlist(`(claim NAME waits for )?`,
 	`an address(: (the cluster has no AddressPool|no AddressPool matches its loadBalancerClass))?`,
 	`a router|a node|a ready pod`,
 )
+
+// missingObject matches a Secret or ConfigMap that a pod names, and that therefore is in its namespace.
+const missingObject = `(?i:secret|configmap) "NAME" not found`
 
 // exceededQuota matches the refusal by a ResourceQuota, which belongs to the object's own namespace.
 const exceededQuota = `NAME "NAME" is forbidden: exceeded quota: NAME(, (requested|used|limited): NAME=NAME(,NAME=NAME)*)*`

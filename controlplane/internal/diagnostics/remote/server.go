@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/inspectapi"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
@@ -25,6 +26,8 @@ type Server struct {
 	Whatif   func(context.Context, report.Query) (report.Report, error)
 	Warnings func(context.Context, hostapi.None) (report.Warnings, error)
 	Report   func(context.Context) ([]byte, error)
+	// Redactor returns a redactor that knows all secret values, or an error.
+	Redactor func(context.Context) (*redact.Redactor, error)
 }
 
 // Feature serves the routes. Each has its own limit, so that namespace users cannot block the cluster's viewers.

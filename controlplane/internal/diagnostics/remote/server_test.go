@@ -19,6 +19,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -74,6 +75,8 @@ func TestFilter_KeepsKnownMessages(t *testing.T) {
 		"3 of 3: node(s) didn't match Pod's node affinity/selector",
 		"claim data waits for node a, which is not ready and has its data",
 		"pod web to start: container app: ImagePullBackOff",
+		`pod web to start: container app: CreateContainerConfigError: secret "db" not found`,
+		`pod web to start: its last warning is FailedMount: volume "keys": secret "db" not found`,
 		`a step that failed and is being retried: create claim shop/data-2: persistentvolumeclaims "data-2" is forbidden: ` +
 			"exceeded quota: q, requested: requests.storage=64Mi, used: requests.storage=128Mi, limited: requests.storage=150Mi",
 	} {
@@ -153,7 +156,7 @@ func TestStatus_OmitsApplicationErrors(t *testing.T) {
 	const want = "application shop is Failing: see `controld applications`"
 	server := Server{Status: func(context.Context) peer.Status {
 		return peer.Status{Health: health.FromMessages(health.ApplicationFailing, "", message), Supply: &peer.SupplyStatus{Worries: []string{message}}}
-	}}
+	}, Redactor: func(context.Context) (*redact.Redactor, error) { return redact.New(), nil }}
 	got, err := server.status(t.Context(), hostapi.None{})
 	if err != nil || got.Health[0].Message != want || got.Supply.Worries[0] != want {
 		t.Errorf("got %v, %v, %v, want %q in both", got.Health, got.Supply, err, want)

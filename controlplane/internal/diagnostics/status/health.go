@@ -27,6 +27,8 @@ const (
 	detailedRecheckInterval = 40 * time.Second
 	recheckPeriod           = 15 * time.Minute
 	statusTimeout           = 4 * time.Second
+	// unreadyOperationsTimeout is short, because some operations cannot be read without a quorum.
+	unreadyOperationsTimeout = time.Second
 	// maxWarningsPerCode keeps the status of 5,000 failing nodes within the size limit of the admin socket's client.
 	maxWarningsPerCode = 500
 )
@@ -80,6 +82,10 @@ func (s *checkSchedule) observe(started time.Time, found []health.Warning) {
 
 // runBasicChecks adds the warnings of the basic checks to the result of basicStatus, and records them.
 func (c *Collector) runBasicChecks(s *peer.Status, started time.Time) {
+	if s.Starting { // The store and the caches are still outdated, so every other finding could be false.
+		s.Health = c.Health.Update(basicChecks, started, s.BasicWarnings())
+		return
+	}
 	reported := c.problems.HostProblems()
 	for _, f := range c.features() {
 		if f.Warnings != nil {
@@ -104,12 +110,21 @@ func (c *Collector) runDetailedChecks(ctx context.Context, s *peer.Status, start
 			warnings = append(warnings, f.Details(ctx, s)...)
 		}
 	}
+	if s.Starting {
+		return
+	}
 	if s.Ready {
-		warnings = append(warnings, feature.AddProblems(s, c.problems.OtherPeerProblems(ctx, s.Peers))...)
+		// The other peers are asked meanwhile, so that a slow one leaves the remaining checks their time.
+		ofOtherPeers := make(chan []health.Warning, 1)
+		go func(peers []peer.PeerStatus) { ofOtherPeers <- c.problems.OtherPeerProblems(ctx, peers) }(s.Peers)
 		for _, f := range c.features() {
 			if f.Check != nil {
 				warnings = append(warnings, f.Check(ctx, s)...)
 			}
+		}
+		warnings = withOtherPeers(warnings, feature.AddProblems(s, <-ofOtherPeers))
+		if ctx.Err() != nil {
+			warnings = append(warnings, feature.Unchecked(s.Name, "everything in time", ctx.Err()))
 		}
 	}
 	warnings = append(warnings, s.DetailedWarnings(time.Now())...)
@@ -120,6 +135,19 @@ func (c *Collector) runDetailedChecks(ctx context.Context, s *peer.Status, start
 	}
 	s.Health = append(s.Health, warnings...)
 	c.detailed.observe(started, warnings)
+}
+
+// withOtherPeers appends the problems of the other peers. It drops the checks that have failed only because a peer does not
+// serve, or does not answer at all.
+func withOtherPeers(warnings, ofOtherPeers []health.Warning) []health.Warning {
+	silent := map[string]bool{}
+	for _, w := range ofOtherPeers {
+		if w.Code == health.PeerStarting || w.Code == health.PeerNotServing || w.Code == health.StatusIncomplete {
+			silent[w.Host] = true
+		}
+	}
+	warnings = slices.DeleteFunc(warnings, func(w health.Warning) bool { return w.Code == health.StatusIncomplete && silent[w.Host] })
+	return append(warnings, ofOtherPeers...)
 }
 
 func (c *Collector) hostWarnings() (warnings []health.Warning) {

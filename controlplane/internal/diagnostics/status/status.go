@@ -6,6 +6,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,9 +30,10 @@ import (
 // Collector combines the state of Raft and of the nodes with the contributions of all features.
 type Collector struct {
 	*feature.Peer
-	features func() feature.List
-	problems *problems.Reporter
-	detailed checkSchedule
+	features    func() feature.List
+	problems    *problems.Reporter
+	detailed    checkSchedule
+	loggedNames loggedNames
 }
 
 // New returns a Collector. features is a function, because the list includes the Collector's own feature.
@@ -39,8 +41,9 @@ func New(p *feature.Peer, features func() feature.List, leaderTasks func() []pee
 	c := &Collector{Peer: p, features: features}
 	c.problems = &problems.Reporter{
 		Identity: p.Identity, Raft: p.Raft, PeerClient: p.Hosts.Peers, LeaderTasks: leaderTasks,
-		Nodes: reachability.NewMonitor(p.API.CachedNodes), Waiting: p.Readiness.Waiting, HostChecks: c.hostWarnings,
-		WithSince: func(w []health.Warning) []health.Warning { return p.Health.WithSince(basicChecks, time.Now(), w) },
+		Nodes: reachability.NewMonitor(p.API.CachedNodes), Waiting: p.Readiness.Waiting, Starting: p.Readiness.Starting,
+		HostChecks: c.hostWarnings,
+		WithSince:  func(w []health.Warning) []health.Warning { return p.Health.WithSince(basicChecks, time.Now(), w) },
 	}
 	return c
 }
@@ -58,7 +61,7 @@ func (c *Collector) Feature() feature.Feature {
 		Metrics: []prometheus.Collector{healthmetrics.Collector{Tracker: &c.Health}},
 		Check: func(ctx context.Context, s *peer.Status) []health.Warning {
 			c.problems.MarkUnreachableNodes(ctx, s.Peers, s.Nodes)
-			return nil
+			return c.poolWarnings(ctx, s.Nodes)
 		},
 	}
 }
@@ -70,8 +73,18 @@ func (c *Collector) Status(ctx context.Context) peer.Status {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusTimeout)
 	defer cancel()
 	started := time.Now()
-	unfinished := make(chan []operation.Status, 1) // The read is concurrent, because it waits if there is no quorum.
-	go func() { unfinished <- c.Operations.Status(ctx) }()
+	var operations []operation.Status
+	var operationsErr error
+	var reading sync.WaitGroup // The read is concurrent, because it waits if there is no quorum.
+	timeout := statusTimeout
+	if !c.Readiness.Ready() {
+		timeout = unreadyOperationsTimeout
+	}
+	reading.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		operations, operationsErr = c.Operations.Status(ctx)
+	})
 	s := c.basicStatus(ctx)
 	listed, listError := c.nodes(ctx)
 	if listError == "" { // Otherwise the checks use the cached nodes.
@@ -86,7 +99,11 @@ func (c *Collector) Status(ctx context.Context) peer.Status {
 	if listError != "" {
 		s.Nodes = nil
 	}
-	s.Operations = <-unfinished
+	reading.Wait()
+	s.Operations = operations
+	if operationsErr != nil && s.Ready && !s.Alone { // Otherwise the error is only a consequence.
+		s.Health = append(s.Health, feature.Unchecked("", "the unfinished operations", operationsErr))
+	}
 	health.Sort(s.Health)
 	s.Health = health.Limit(s.Health, maxWarningsPerCode)
 	return s
@@ -94,10 +111,12 @@ func (c *Collector) Status(ctx context.Context) peer.Status {
 
 // basicStatus returns the fields that peer.Status.BasicWarnings needs. It makes no API request.
 func (c *Collector) basicStatus(ctx context.Context) peer.Status {
+	starting := c.Readiness.Starting() // It is read first, because the start can end while the other peers are asked.
 	raft := c.Raft.Status(ctx)
 	waiting := c.Readiness.Waiting()
 	s := peer.Status{
-		Name: c.Identity.Name, ID: c.Identity.ID, Address: c.Identity.Address, Version: c.Version, Cluster: c.Identity.Cluster,
+		Starting: waiting != "" && starting,
+		Name:     c.Identity.Name, ID: c.Identity.ID, Address: c.Identity.Address, Version: c.Version, Cluster: c.Identity.Cluster,
 		Ready: waiting == "", Waiting: waiting, Term: raft.Term, Revision: c.Store.Revision(), Alone: c.Identity.Alone,
 	}
 	if !s.Ready && hostidentity.LacksAddress(c.Identity) { // the missing leader is only a consequence
@@ -117,6 +136,9 @@ func (c *Collector) basicStatus(ctx context.Context) peer.Status {
 		}
 		if ps.ID == c.Identity.ID { // after a restart, the members have no names until a leader confirms the log
 			ps.Name = c.Identity.Name
+		}
+		if ps.Name == "" && !s.Starting && raft.Leader == 0 {
+			ps.Name = c.loggedNames.lookup(ctx, c.Raft.LocalState, m.Member.ID)
 		}
 		if ps.Leader {
 			s.Leader = ps.Name

@@ -54,6 +54,9 @@ type Sources struct {
 type Result struct {
 	// Hosts counts all selected hosts, and MissingHosts those of which the bundle has no files.
 	Hosts, MissingHosts int
+	// Complete is set if the hosts are all known, all have sent their files, and all objects and secret values were read.
+	// It ignores the size limit of single files, and single commands that a host cannot run.
+	Complete bool
 	// Totals says how many paths the index lists as missing, withheld and truncated.
 	Totals string
 }
@@ -105,6 +108,7 @@ func Write(ctx context.Context, w io.Writer, sources Sources, options Options) (
 		return Result{}, err
 	}
 	result.Totals = c.index.totals()
+	result.Complete = nodesErr == nil && result.MissingHosts == 0 && !c.withholdFreeText && !c.index.lacksClusterData()
 	return result, c.archive.finish(c.indexHeader(result, redaction) + c.index.format(int(reserve/2)))
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -68,19 +69,28 @@ func (c *collector) addHosts(ctx context.Context, targets []target) (missing int
 
 func (c *collector) addHost(ctx context.Context, t target) error {
 	if t.local {
-		c.addHostFiles(t, c.CollectLocal(ctx, t.maxBytes))
-		return nil
+		files := c.CollectLocal(ctx, t.maxBytes)
+		c.addHostFiles(t, files)
+		return checkHasContent(files)
 	}
 	var failures []string
 	for _, endpoint := range t.endpoints {
 		files, err := c.fetch(ctx, endpoint, t.maxBytes)
 		if err == nil {
 			c.addHostFiles(t, files)
-			return nil
+			return checkHasContent(files)
 		}
 		failures = append(failures, fmt.Sprintf("as a %s, %v", endpoint.Role, err))
 	}
 	return errors.New(strings.Join(failures, "; "))
+}
+
+// checkHasContent fails if a host has answered, but could collect none of its files.
+func checkHasContent(files []hostdiagnostics.File) error {
+	if !slices.ContainsFunc(files, func(f hostdiagnostics.File) bool { return f.Error == "" || len(f.Content) > 0 }) {
+		return errors.New("the host could collect none of its files")
+	}
+	return nil
 }
 
 // fetch requests a host's files. It does not trust the host to keep to the limits.

@@ -37,6 +37,15 @@ func (x *index) add(state, path, reason string) {
 	x.linesByState[state] = append(x.linesByState[state], line)
 }
 
+// lacksClusterData reports whether anything is missing that is not the file of a host.
+func (x *index) lacksClusterData() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return slices.ContainsFunc(x.linesByState[stateMissing], func(line string) bool {
+		return !strings.HasPrefix(strings.TrimLeft(strings.TrimPrefix(line, stateMissing), " "), "hosts/")
+	})
+}
+
 // totals returns the number of paths in each state.
 func (x *index) totals() string {
 	x.mu.Lock()

@@ -51,7 +51,11 @@ func (e Explainer) explainLocally(ctx context.Context, q peer.WhyQuery) (peer.Wh
 	case "pod", "pods", "po":
 		why.Waits = append(why.Waits, podEventWaits(ctx, client, q.Namespace, q.Name)...)
 	case "namespace", "namespaces", "ns":
-		why.Waits = append(why.Waits, importWaits(ctx, client, q.Name)...)
+		waits, err := importWaits(ctx, client, q.Name)
+		if err != nil {
+			return why, err
+		}
+		why.Waits = append(why.Waits, waits...)
 	}
 	return why, nil
 }

@@ -49,7 +49,14 @@ func (m *Manager) Feature(api feature.API) feature.Feature {
 		Operations: feature.Operations{operation.PeerPower: m.Unfinished},
 		Metrics:    []prometheus.Collector{Collector{Nodes: api.CachedNodes}},
 		Check: func(ctx context.Context, s *peer.Status) []health.Warning {
-			return feature.AddProblems(s, health.FromMessages(health.PowerControlFailing, "", m.Problems(ctx)...))
+			if s.Alone { // A test restore controls no host.
+				return nil
+			}
+			problems, err := m.Problems(ctx)
+			if err != nil {
+				return []health.Warning{feature.Unchecked("", "power control", err)}
+			}
+			return feature.AddProblems(s, health.FromMessages(health.PowerControlFailing, "", problems...))
 		},
 	}
 }

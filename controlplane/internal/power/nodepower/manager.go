@@ -60,18 +60,16 @@ func explainMachine(m *machine.Machine) string {
 }
 
 // Problems returns the warnings about Machines for `controld status`, which reports a failing API server by other means.
-func (m *Manager) Problems(ctx context.Context) []string {
+func (m *Manager) Problems(ctx context.Context) ([]string, error) {
 	hosts, err := m.Hosts()
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
 	machines, err := hosts.Machines.List(ctx)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	return lastingProblems(machines, time.Now())
+	return lastingProblems(machines, time.Now()), nil
 }
 
 func lastingProblems(machines []*machine.Machine, now time.Time) []string {

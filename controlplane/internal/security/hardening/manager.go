@@ -163,9 +163,11 @@ func (m *Manager) Feature() feature.Feature {
 		NodeSettings: m.AddNodeSettings,
 		Operations:   feature.Operations{operation.Hardening: m.Unfinished},
 		Check: func(_ context.Context, s *peer.Status) []health.Warning {
-			if current, err := m.Status(); err == nil { // It is unavailable until the node cache has synced.
-				s.Security = &current
+			current, err := m.Status()
+			if err != nil {
+				return []health.Warning{feature.Unchecked("", "the security settings", err)}
 			}
+			s.Security = &current
 			return nil
 		},
 	}

@@ -41,11 +41,11 @@ func (s linkState) evidenceOfUse() string {
 func Links(host string) []health.Result {
 	links, err := rtnetlink.List(netlink.LinkList)
 	if err != nil {
-		return []health.Result{health.CheckLinks.Skip("cannot list the interfaces: " + err.Error())}
+		return []health.Result{health.CheckLinks.Incomplete("cannot list the interfaces of " + host + ": " + err.Error())}
 	}
 	addresses, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
-		return []health.Result{health.CheckLinks.Skip("cannot list the addresses: " + err.Error())}
+		return []health.Result{health.CheckLinks.Incomplete("cannot list the addresses of " + host + ": " + err.Error())}
 	}
 	addressByLink, bondByIndex := map[int]string{}, map[int]string{}
 	for _, address := range addresses {

@@ -31,7 +31,7 @@ func exchange(ctx context.Context, dial dialFunc, protocol, server string, query
 func (p *Prober) probeClusterDNS(ctx context.Context, dial dialFunc) []health.Result {
 	name, want := dns.Fqdn("kubernetes.default.svc."+p.cfg.Domain), p.cfg.APIService().Addr()
 	if !want.IsValid() {
-		return []health.Result{health.CheckClusterDNS.Skip("the node has not received the Services yet")}
+		return []health.Result{health.CheckClusterDNS.Incomplete("the node has not received the Services yet")}
 	}
 	return health.Map(p.cfg.Resolvers, func(server string) health.Result {
 		for _, protocol := range []string{"udp", "tcp"} {

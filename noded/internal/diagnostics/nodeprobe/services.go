@@ -16,7 +16,7 @@ import (
 func (p *Prober) probeService(ctx context.Context, dial dialFunc, allPeersServe bool) health.Result {
 	service := p.cfg.APIService()
 	if !service.IsValid() {
-		return health.CheckService.Skip("the node has not received the Services yet")
+		return health.CheckService.Incomplete("the node has not received the Services yet")
 	}
 	switch err := hostprobe.Connect(ctx, dial, service); {
 	case err == nil:
@@ -52,7 +52,7 @@ func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalanc
 	case errors.Is(err, announce.ErrNoNetwork):
 		return check.Skip(noOtherNode)
 	case err != nil:
-		return check.Skip("cannot send an ARP or NDP request: " + err.Error())
+		return check.Incomplete("cannot send an ARP or NDP request: " + err.Error())
 	}
 	return p.loadBalancerFailure(target, target.Announcer+" announces it, but ARP or NDP requests get no answer")
 }

@@ -91,7 +91,7 @@ func download(ctx context.Context, transport http.RoundTripper, urlPrefix string
 func (p *Prober) pullWithRuntime(ctx context.Context, images []doctor.Image) health.Result {
 	present, err := p.cfg.Images.ListImages(ctx, nil)
 	if err != nil {
-		return health.CheckImagePull.Skip("containerd does not respond")
+		return health.CheckImagePull.Incomplete("cannot list containerd's images: " + err.Error())
 	}
 	for _, image := range images {
 		reference := image.Repository + "@" + image.Manifest

@@ -30,10 +30,10 @@ func HealthHandler(recorder *timeline.Recorder) func(health.Change) {
 }
 
 // healthEntries returns an entry for a problem that began or ended. It skips informational warnings, and node
-// readiness, which NodeHandler records. It omits the warning's message, which could quote a Secret that no longer exists
-// when a report is redacted.
+// readiness and the starts of peers, which have entries of their own. It omits the warning's message, which could quote a
+// Secret that no longer exists when a report is redacted.
 func healthEntries(change health.Change) []timeline.Entry {
-	if change.Severity == health.SeverityInfo || change.Code == health.NodeNotReady {
+	if change.Severity == health.SeverityInfo || change.Code == health.NodeNotReady || change.Code == health.PeerStarting {
 		return nil
 	}
 	e := timeline.Entry{
