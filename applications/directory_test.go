@@ -322,10 +322,10 @@ func TestDirectory_ManyIgnoredFilesDoNotPreventPruning(t *testing.T) {
 		must(c.T, os.Rename(c.manifestPath("shop/z.yaml"), c.manifestPath("shop/z.yaml.off")))
 		c.syncDirectory()
 		c.wantState("shop", Broken, "z.yaml.off has an ignored name")
-		before := fingerprint(scanDirectory(c.watcher.Dir))
+		before := c.scanIgnoredFiles()
 		c.uninstall("shop/z.yaml.off")
 		c.wantHistory("-ConfigMap/z")
-		if scan() == before {
+		if c.scanIgnoredFiles() == before {
 			c.Error("got the same fingerprint after the renamed file was removed, want a change that starts a sync")
 		}
 	})
@@ -338,15 +338,10 @@ func TestDirectory_EditOfAnyIgnoredFileStartsASync(t *testing.T) {
 		for _, name := range names {
 			c.writeManifestFile("shop/"+name+".yaml.off", configMap(name, ""))
 		}
-		scan := func() string {
-			entries, err := scanDirectory(c.watcher.Dir)
-			must(c.T, err)
-			return ignoredFilesFingerprint(entries)
-		}
 		for _, name := range names {
-			before := scan()
+			before := c.scanIgnoredFiles()
 			c.writeManifestFile("shop/"+name+".yaml.off", "# removed")
-			if fingerprint(scanDirectory(c.watcher.Dir)) == before {
+			if c.scanIgnoredFiles() == before {
 				c.Errorf("got the same fingerprint after an edit of %s.yaml.off, want a change", name)
 			}
 		}
@@ -391,11 +386,11 @@ func TestDirectory_RenameInSubdirectoryPrunesNothing(t *testing.T) {
 			c.wantState("shop", Broken, "ignored name")
 			must(c.T, os.Rename(c.manifestPath("shop/d.yaml"+suffix), c.manifestPath("shop/d.yaml")))
 		}
-		before := fingerprint(scanDirectory(c.watcher.Dir))
+		before := c.scanIgnoredFiles()
 		c.uninstall("shop/b.yaml.bak")
 		c.wantHistory("-ConfigMap/b") // The backup of an earlier version does not prevent that.
 		c.wantState("shop", Applied, "")
-		if fingerprint(scanDirectory(c.watcher.Dir)) == before {
+		if c.scanIgnoredFiles() == before {
 			c.Error("got the same fingerprint after the renamed file was removed, want a change that starts a sync")
 		}
 	})
@@ -414,4 +409,10 @@ func TestDirectory_AnIgnoredFileThatIsBeingWrittenAbortsNoSync(t *testing.T) {
 		c.syncDirectory()
 		c.wantState("shop", Applied, "")
 	})
+}
+
+func (c *testCluster) scanIgnoredFiles() string {
+	entries, err := scanDirectory(c.watcher.Dir)
+	must(c.T, err)
+	return ignoredFilesFingerprint(entries)
 }

@@ -81,7 +81,7 @@ func TestStatus_ReportsWorkloadsThatAreMissingOrHaveNoPods(t *testing.T) {
 
 func TestStatus_OfAnotherPeerHasTheWarningsAndTheBrokenFiles(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
-		c.install("shop.yaml", configMap("a", "")+"\nkind: ConfigMap\n")
+		c.install("shop.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {a: b}\ndata: {a: c}\n")
 		c.writeManifestFile("wiki.yaml", "kind: [")
 		c.syncDirectory()
 		all, err := c.newWatcher("2", c.TempDir()).Status(c.Context())
