@@ -98,7 +98,7 @@ func backupVerifyCommand() *cobra.Command {
 
 func backupCancelCommand() *cobra.Command {
 	var restores bool
-	c := cli.Changing(&cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "cancel",
 		Short: "Stop the running backup or verification",
 		Long: `Stop the running backup or verification. If none runs, withdraw the repetition of
@@ -111,6 +111,13 @@ until you repeat the restore or delete them.`,
   controld backup cancel --restores`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			plan := cli.Plan{Effects: "This stops the running backup or verification, or withdraws the repetition of the last backup."}
+			if restores {
+				plan.Effects = "This stops all running restores of volumes. Their PVCs stay Pending."
+			}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
 			if !restores {
 				result, err := hostapi.Call(c.Context(), admin, sitebackup.CancelRoute, hostapi.None{})
 				switch {

@@ -38,6 +38,10 @@ No certificate changes until you import the one that the site CA issues.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if cancel {
+				plan := cli.Plan{Effects: "This discards the key of the pending CSR, so a certificate that was issued for it cannot be imported."}
+				if proceed, err := cli.Confirm(c, plan); !proceed {
+					return err
+				}
 				if err := admin.CancelCSR(c.Context()); err != nil {
 					return err
 				}
@@ -56,6 +60,7 @@ No certificate changes until you import the one that the site CA issues.`,
 	cli.CompleteFlag(c, "key-type", completeCAKeyTypes)
 	c.Flags().BoolVar(&options.Renew, "renew", false, "request a new certificate for the current key and subject, which needs no rotation")
 	c.Flags().BoolVar(&cancel, "cancel", false, "discard the key of the pending CSR")
+	c.Flags().BoolP("yes", "y", false, "with --cancel, confirm the change without a prompt")
 	cli.AddOutputFileFlag(c, &output, "file to write (default: standard output)")
 	c.MarkFlagsMutuallyExclusive("subject", "renew", "cancel")
 	c.MarkFlagsMutuallyExclusive("key-type", "renew", "cancel")

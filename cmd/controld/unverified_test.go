@@ -3,6 +3,7 @@ package main
 import (
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -21,7 +22,7 @@ func TestCommands_FailOnAnIncompleteAnswer(t *testing.T) {
 }
 
 func TestCancelFlags_AskOnlyOnATerminal(t *testing.T) {
-	for _, line := range []string{"poweroff --cancel", "readdress --cancel"} {
+	for _, line := range []string{"poweroff --cancel", "readdress --cancel", "certificates csr --cancel"} {
 		for _, test := range []struct {
 			flags, typed          string
 			wantAsked, wantChange bool
@@ -32,6 +33,9 @@ func TestCancelFlags_AskOnlyOnATerminal(t *testing.T) {
 			{flags: "--dry-run", typed: "y\n"},
 			{wantChange: true},
 		} {
+			if test.flags == "--dry-run" && strings.HasPrefix(line, "certificates") {
+				continue // This command writes a file, and has no dry run.
+			}
 			daemon := &fakeDaemon{}
 			got := daemon.run(t, line+" "+test.flags, test.typed)
 			if daemon.changed.Load() != test.wantChange || got.Asked() != test.wantAsked || test.flags == "--dry-run" && got.Err != nil {
