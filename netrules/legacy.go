@@ -2,7 +2,6 @@ package netrules
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -14,8 +13,7 @@ import (
 // ensureLegacy installs the chain in the iptables-legacy filter table, which netlink cannot reach. It first checks in
 // /proc that the table exists, because running iptables-legacy would create it.
 func (t TailChain) ensureLegacy() error {
-	names, _ := os.ReadFile("/proc/thread-self/net/" + t.Family.nftName() + "_tables_names") // absent if the module is not loaded
-	if !slices.Contains(strings.Fields(string(names)), "filter") {
+	if !hasLegacyTable(t.Family, "filter") {
 		return nil
 	}
 	program := t.Family.nftName() + "tables-legacy"

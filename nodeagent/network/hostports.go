@@ -27,6 +27,18 @@ import (
 // hostPortChain has one rule per sandbox with host ports. The rule's comment contains the sandbox ID.
 const hostPortChain = "CNI-HOSTPORT-DNAT"
 
+// natRule stands for any rule with this target in a chain of the nat table.
+type natRule struct{ chain, target string }
+
+// sharedHostPortRules are the rules of the portmap plugin that all pods need.
+var sharedHostPortRules = []natRule{
+	{chain: "PREROUTING", target: hostPortChain},
+	{chain: "OUTPUT", target: hostPortChain},
+	{chain: "POSTROUTING", target: "CNI-HOSTPORT-MASQ"},
+	{chain: "CNI-HOSTPORT-MASQ", target: "MASQUERADE"},
+	{chain: "CNI-HOSTPORT-SETMARK", target: "MARK"},
+}
+
 // hostPortRuleOwner matches the sandbox ID in the comment of a rule of the built-in network, as `iptables -S` quotes it.
 var hostPortRuleOwner = regexp.MustCompile(`dnat name: \\"` + cniName + `\\" id: \\"([\w.-]+)\\"`)
 
@@ -37,9 +49,8 @@ var errNATTableUnreadable = errors.New("iptables cannot read the nat table")
 // runs the plugin only once per pod, but a firewall's reload flushes the rules or replaces them with saved ones.
 func (n *Network) syncHostPorts(ctx context.Context) (hints []string) {
 	// A new sandbox gets its address lease, then its rules, and then its cache entry. They are read in the reverse order.
-	sandboxes := slices.DeleteFunc(n.readCachedSandboxes("portMappings"), func(s sandbox) bool {
-		return s.NetworkName != cniName || len(s.CapabilityArgs.PortMappings) == 0
-	})
+	sandboxes := n.hostPortSandboxes()
+	n.hostPorts.setSandboxes(sandboxes)
 	rules := map[family]string{}
 	for _, cidr := range n.cfg.ClusterCIDRs {
 		f := familyOf(cidr.Addr())
@@ -58,19 +69,11 @@ func (n *Network) syncHostPorts(ctx context.Context) (hints []string) {
 	return append(hints, n.restoreHostPorts(ctx, rules, sandboxes)...)
 }
 
-// hostPortRulesShrank reports whether the chain has fewer rules than at the last call, as it has after a flush of the nat
-// table alone. It runs no program, and so does not see iptables-legacy.
-func (n *Network) hostPortRulesShrank() (shrank bool) {
-	for _, cidr := range n.cfg.ClusterCIDRs {
-		f := familyOf(cidr.Addr())
-		count, err := netrules.CountRules(f, "nat", hostPortChain)
-		if err != nil {
-			continue // The periodic sync reports a lasting error.
-		}
-		shrank = shrank || count < n.hostPortRuleCounts[f]
-		n.hostPortRuleCounts[f] = count
-	}
-	return shrank
+// hostPortSandboxes returns the cached sandboxes of the built-in network that have host ports.
+func (n *Network) hostPortSandboxes() []sandbox {
+	return slices.DeleteFunc(n.readCachedSandboxes("portMappings"), func(s sandbox) bool {
+		return s.NetworkName != cniName || len(s.CapabilityArgs.PortMappings) == 0
+	})
 }
 
 // removeOrphanedHostPorts removes the rules of sandboxes that do not exist, which would take precedence over those of
@@ -119,19 +122,72 @@ func (n *Network) readIPLeases() (sets.Set[string], error) {
 
 // restoreHostPorts reruns the portmap plugin for running pods whose rules are missing, and returns hints for failures.
 func (n *Network) restoreHostPorts(ctx context.Context, rules map[family]string, sandboxes []sandbox) (hints []string) {
+	n.hostPorts.podChains = map[family][]string{}
+	sharedChecked := sets.New[family]() // The plugin restores the shared rules with those of any pod.
 	for _, s := range sandboxes {
-		lacks := func(ip netip.Addr) bool {
-			have, listed := rules[familyOf(ip)]
-			return listed && !strings.Contains(have, s.ContainerID)
-		}
-		if a := s.attachment(); a.hostVeth != nil && slices.ContainsFunc(a.ips, lacks) {
-			n.mended[s.ContainerID] = s
-			if err := n.runPortmapPlugin(ctx, "ADD", s); err != nil {
-				hints = append(hints, fmt.Sprintf("the hostPort rules of the pod at %s were removed and cannot be restored: %v: delete the pod so that it is recreated", a.ips[0], err))
+		a, broken := s.attachment(), false
+		for _, ip := range a.ips {
+			f := familyOf(ip)
+			listed, readable := rules[f]
+			if a.hostVeth == nil || !readable {
+				continue
 			}
+			chain := podChainOf(listed, s)
+			if chain != "" {
+				n.hostPorts.podChains[f] = append(n.hostPorts.podChains[f], chain)
+			}
+			var needed []natRule
+			if s.hasHostPortsIn(f) {
+				needed = append(needed, natRule{chain: chain, target: "DNAT"})
+			}
+			if !sharedChecked.Has(f) {
+				needed = append(needed, sharedHostPortRules...)
+				sharedChecked.Insert(f)
+			}
+			broken = broken || chain == "" || lacksNATRule(f, needed)
 		}
+		if !broken {
+			continue
+		}
+		n.mended[s.ContainerID] = s
+		if err := n.runPortmapPlugin(ctx, "ADD", s); err != nil {
+			hints = append(hints, fmt.Sprintf("the hostPort rules of the pod at %s were removed and cannot be restored: %v: delete the pod so that it is recreated", a.ips[0], err))
+			continue
+		}
+		n.hostPorts.state = "" // Another flush before the next poll would look like no change.
 	}
 	return hints
+}
+
+// podChainOf finds a sandbox's own chain in the rules of hostPortChain. It returns "" if no rule jumps to it.
+func podChainOf(rules string, s sandbox) string {
+	for rule := range strings.Lines(rules) {
+		if _, chain, found := strings.Cut(rule, " -j "); found && strings.Contains(rule, s.ContainerID) {
+			return strings.TrimSpace(chain)
+		}
+	}
+	return ""
+}
+
+// hasHostPortsIn is false if all host ports are bound to addresses of the other family. The pod's chain is empty then.
+func (s sandbox) hasHostPortsIn(f family) bool {
+	return slices.ContainsFunc(s.CapabilityArgs.PortMappings, func(raw json.RawMessage) bool {
+		var mapping struct{ HostIP netip.Addr }
+		return json.Unmarshal(raw, &mapping) == nil && (!mapping.HostIP.IsValid() || familyOf(mapping.HostIP.Unmap()) == f)
+	})
+}
+
+// lacksNATRule reports whether one of the rules is missing. It skips a chain that iptables cannot list: the plugin could
+// not repair an unreadable chain, and a deleted chain shows as a missing jump to it.
+func lacksNATRule(f family, needed []natRule) bool {
+	ipt, err := newIPTables(f)
+	if err != nil {
+		return false
+	}
+	return slices.ContainsFunc(needed, func(want natRule) bool {
+		rules, err := ipt.List("nat", want.chain)
+		return err == nil && !slices.ContainsFunc(rules, func(rule string) bool { return strings.Contains(rule, " -j "+want.target) })
+	})
 }
 
 // removeStaleHostPortRules removes the restored rules of sandboxes that no longer exist. Rules may have been restored while the
@@ -142,9 +198,15 @@ func (n *Network) removeStaleHostPortRules(ctx context.Context) {
 	})
 }
 
-// hostPortRules lists the chain with the same iptables binary that portmap uses, whether legacy or nft.
+// newIPTables uses the same iptables binary as portmap, whether legacy or nft.
+func newIPTables(f family) (*iptables.IPTables, error) {
+	protocol := map[family]iptables.Protocol{ipv4: iptables.ProtocolIPv4, ipv6: iptables.ProtocolIPv6}[f]
+	return iptables.New(iptables.IPFamily(protocol), iptables.Timeout(10))
+}
+
+// hostPortRules lists hostPortChain.
 func hostPortRules(f family) (string, error) {
-	ipt, err := iptables.New(iptables.IPFamily(map[family]iptables.Protocol{ipv4: iptables.ProtocolIPv4, ipv6: iptables.ProtocolIPv6}[f]), iptables.Timeout(10))
+	ipt, err := newIPTables(f)
 	if err != nil {
 		return "", err
 	}

@@ -40,24 +40,6 @@ func TestHostPorts_RestoredAfterFlush(t *testing.T) {
 	}
 }
 
-func TestHostPorts_FlushOfTheNATTableIsNoticed(t *testing.T) {
-	if nettest.ParallelProcess(t) {
-		return
-	}
-	a := newSite(t, VXLANAuto).hosts[0]
-	a.addPod(8088)
-	for _, step := range []struct {
-		command string
-		want    bool
-	}{{command: "true"}, {command: "iptables -t nat -F", want: true}, {command: "true"}} {
-		a.sh("%s", step.command)
-		var got bool
-		if a.mustRunInside(func() error { got = a.net.hostPortRulesShrank(); return nil }); got != step.want {
-			t.Errorf("after %q: got a sync: %t, want %t", step.command, got, step.want)
-		}
-	}
-}
-
 func TestHostPorts_SurviveSavedRules(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return

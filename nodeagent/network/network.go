@@ -44,12 +44,12 @@ type Network struct {
 	routed atomic.Bool                    // see Routed
 
 	// Of the goroutine that makes the turns.
-	firewalls          []*firewall
-	advertised         []string // links that hear routers
-	modprobed          bool     // br_netfilter was asked for
-	kernel             sysctl.Enforcer
-	mended             map[string]sandbox // those whose host ports were written again, by ID
-	hostPortRuleCounts map[family]int     // at the last check
+	firewalls  []*firewall
+	advertised []string // links that hear routers
+	modprobed  bool     // br_netfilter was asked for
+	kernel     sysctl.Enforcer
+	mended     map[string]sandbox // those whose host ports were written again, by ID
+	hostPorts  hostPortWatch
 	// badResults are CNI results that said nothing at the last look.
 	badResults map[string]bool
 	plugins    pluginDirs
@@ -80,8 +80,7 @@ func New(cfg Config) (*Network, error) {
 		return nil, fmt.Errorf("pod network: %w", err)
 	}
 	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{}, mended: map[string]sandbox{},
-		hostPortRuleCounts: map[family]int{},
-		ready:              errors.New("pod network: not set up yet")}
+		ready: errors.New("pod network: not set up yet")}
 	if why := cfg.ipv6UnavailableReason(); why != "" && n.has(ipv6) {
 		if n.primary() == ipv6 {
 			return nil, fmt.Errorf("pod network: the cluster's pods have IPv6, and %s", why)
@@ -185,7 +184,7 @@ func (n *Network) Run(ctx context.Context) error {
 			}
 			was := cni
 			cni = n.cniFingerprint(ctx)
-			if n.hostPortRulesShrank() || n.bridge.settled(time.Now()) || cni != was || time.Since(n.configuredAt) < sandboxSetup ||
+			if n.hostPortsChanged() || n.bridge.settled(time.Now()) || cni != was || time.Since(n.configuredAt) < sandboxSetup ||
 				slices.ContainsFunc(n.firewalls, (*firewall).lost) || n.podFilter.lost() ||
 				slices.ContainsFunc(n.vxlanFilter, (*filterTable).lost) || n.encryption.publishFailed {
 				n.Kick()
