@@ -12,12 +12,14 @@ import (
 	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
+	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // limitRequestBodies refuses YAML and JSON that is past the input limits, before any handler decodes it. Upstream limits
 // only the size, and YAML aliases can expand a small body to gigabytes.
 func limitRequestBodies(front *genericapiserver.Config) {
+	inside(front, queueLargeBodies(front, heap.MemoryCapacity())) // First, because the check reads the whole body.
 	inside(front, func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			check := bodyCheckFor(r, front.LongRunningFunc)
