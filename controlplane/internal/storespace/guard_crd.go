@@ -11,6 +11,7 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/request"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -53,6 +54,20 @@ func (c *crdCosts) refresh(s *store.Store) (total int64, err error) {
 	})
 	c.byKey = current
 	return total, err
+}
+
+// crdWarnings reports CRDs that were stored under a higher limit, for example before a restore on smaller hosts. The heap
+// does not show their cost until they are used.
+func (m *MemoryMonitor) crdWarnings(u usage) []health.Warning {
+	m.crds.mu.Lock()
+	defer m.crds.mu.Unlock()
+	total, err := m.crds.refresh(m.Store)
+	if err != nil || total <= u.memoryLimit() {
+		return nil
+	}
+	return []health.Warning{health.Newf(health.PeerMemoryLow, u.smallestPeer,
+		"the stored CRDs may need up to %d MiB, and the limit is %d MiB, half of the memory of peer %s: "+
+			"give the peers more memory, or delete unused CRDs one at a time", total>>20, u.memoryLimit()>>20, u.smallestPeer)}
 }
 
 // definesCRD reports whether a client's request can create a CRD or change its schema.

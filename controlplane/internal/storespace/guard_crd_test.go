@@ -54,3 +54,18 @@ func TestGuard_CRDsBeyondTheLimitCanBeEditedAndDeleted(t *testing.T) {
 	must(t, p.send(t, "admin delete "+crdResourceName, &pb.InternalRaftRequest{DeleteRange: deletion}))
 	must(t, p.send(t, "admin create "+crdResourceName, putOfCRD(2, 1000, 2)))
 }
+
+func TestMemoryMonitor_WarnsOfStoredCRDsBeyondTheLimit(t *testing.T) {
+	p := newTestPeer(100)
+	p.capacity = 4 << 30
+	for i := range 2 {
+		must(t, p.send(t, "admin create "+crdResourceName, putOfCRD(i, 100_000, 2)))
+	}
+	if got := p.Memory.Warnings(); len(got) > 0 {
+		t.Errorf("got %v with 4 GiB, want no warning", got)
+	}
+	p.capacity = 1 << 30
+	if got := p.Memory.Warnings(); len(got) != 1 || !strings.Contains(got[0].Message, "stored CRDs") {
+		t.Errorf("got %v with 1 GiB, want a warning about the CRDs", got)
+	}
+}

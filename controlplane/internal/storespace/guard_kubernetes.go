@@ -44,6 +44,10 @@ func (p kubernetesProposer) admit(ctx context.Context, r *pb.InternalRaftRequest
 	if !hasUser || !hasInfo { // The API server writes its own endpoint, and deletes the objects of a deleted CRD.
 		return nil
 	}
+	// An eviction relies on a replacement, which would be refused. Drains wait on this status, as for a disruption budget.
+	if info.Resource == "pods" && info.Subresource == "eviction" {
+		return apierrors.NewTooManyRequests("the pod would not be replaced, because "+u.refusal(), 0)
+	}
 	err := budget.admit(ctx, s, putsOf(r.Put, r.Txn), allowanceFor(budget.level, who, info))
 	switch {
 	case errors.Is(err, errTooFast):

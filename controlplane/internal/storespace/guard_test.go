@@ -84,7 +84,7 @@ func TestGuard_KubernetesWrites(t *testing.T) {
 		{"admin patch deployments.apps/scale", 500, 700, reserveUsed},
 		{"admin patch configmaps", 5000, 4900, reserveUsed},
 		{"admin delete namespaces", 500, 900, reserveUsed},
-		{"admin create pods/eviction", 500, 900, reserveUsed},
+		{"admin delete pods", 500, 900, reserveUsed},
 		{"system:apiserver create clusterroles.rbac.authorization.k8s.io", 0, 500, reserveUsed},
 	} {
 		for level, live := range map[pressure]int64{noPressure: 500, atLimit: 520, reserveUsed: 650} {
@@ -96,6 +96,19 @@ func TestGuard_KubernetesWrites(t *testing.T) {
 			if want := level <= c.upTo; want && err != nil || !want && !apierrors.IsForbidden(err) {
 				t.Errorf("%s with %d MiB in use: got %v, want admitted=%v", c.request, live, err, want)
 			}
+		}
+	}
+}
+
+// Otherwise an upgrade that drains each node in turn would remove all pods of the cluster.
+func TestGuard_EvictionWaitsWhileNoPodCanBeCreated(t *testing.T) {
+	for _, live := range []int64{500, 520, 650} {
+		p := newTestPeer(live)
+		must(t, p.Memory.Store.Apply(putOfSize("pod", 500)).Err)
+		createErr := p.send(t, "system:apiserver create pods", putOfSize("replacement", 500))
+		err := p.send(t, "admin create pods/eviction", putOfSize("pod", 900))
+		if createErr == nil && err != nil || createErr != nil && !apierrors.IsTooManyRequests(err) {
+			t.Errorf("with %d MiB in use: got %v for an eviction and %v for its replacement, want both or neither refused", live, err, createErr)
 		}
 	}
 }

@@ -46,6 +46,8 @@ type MemoryMonitor struct {
 	Status  func(context.Context) raftfsm.Status
 	Log     *slog.Logger
 
+	crds crdCosts // not the Guard's, which is locked during a write
+
 	mu     sync.Mutex
 	others map[raftfsm.PeerID]peerMemory
 	leader raftfsm.PeerID // at the last poll
@@ -172,6 +174,8 @@ func (m *MemoryMonitor) Warnings() []health.Warning {
 		return []health.Warning{health.Newf(health.PeerMemoryLow, u.largestHeap.name,
 			"%d MiB are in use on peer %s, but at most %d MiB on the others, and new objects are refused if it becomes the leader: restart its controld",
 			u.largestHeap.Used>>20, u.largestHeap.name, u.Used>>20)}
+	case u.Capacity > 0:
+		return m.crdWarnings(u)
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func allowanceFor(level pressure, who user.Info, info *request.RequestInfo) allo
 	a := ordinaryAllowance(level)
 	a.priority = system
 	switch {
-	case info.Verb == "delete", info.Verb == "deletecollection", info.Subresource == "eviction":
+	case info.Verb == "delete", info.Verb == "deletecollection":
 		return allowance{growth: math.MaxInt, priority: true}
 	case who.GetName() == user.APIServerUser && slices.Contains(startupResources, resource),
 		system && level == atLimit && slices.Contains(essentialResources, resource):
