@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 )
 
@@ -124,6 +126,48 @@ func decideCephStep(a claimState) provisionStep {
 		return provisionStep{}
 	}
 	return provisionStep{action: actionCreate, node: cephLocation}
+}
+
+// explainCephVolume returns nil only if Ceph has the volume.
+func (c *controller) explainCephVolume(handle string) []runtime.Wait {
+	ctx, cancel := context.WithTimeout(context.Background(), explainTimeout)
+	defer cancel()
+	request := &csi.ControllerGetVolumeRequest{VolumeId: handle}
+	switch err := c.nodeClient.Call(ctx, cephLocation, "ControllerGetVolume", request, &csi.ControllerGetVolumeResponse{}); {
+	case err == nil:
+		return nil
+	case status.Code(err) == codes.NotFound:
+		return []runtime.Wait{{By: "you", For: fmt.Sprintf("its data: Ceph does not have the volume %s. "+
+			"Connect the Ceph cluster that has it, or delete the PVC and its pods, and run `controld backup restore`", handle)}}
+	default:
+		return []runtime.Wait{{By: cephLocation, For: "an answer from Ceph, without which it is not known whether its data exists: " + errorMessage(err)}}
+	}
+}
+
+// withDeletionCheck makes a deletion in Ceph, which can take long to begin, end without effect if the PV is rescued meanwhile.
+func (c *controller) withDeletionCheck(ctx context.Context, v *corev1.PersistentVolume) context.Context {
+	return ceph.WithDeletionCheck(ctx, func(ctx context.Context) error {
+		due, err := c.confirmDeletion(ctx, v)
+		if err == nil && !due {
+			return status.Errorf(codes.Aborted, "the data is kept, because the PV %s is no longer due for deletion", v.Name)
+		}
+		return err
+	})
+}
+
+// withSnapshotDeletionCheck is like withDeletionCheck, for the deletionPolicy of a VolumeSnapshotContent.
+func (c *controller) withSnapshotDeletionCheck(ctx context.Context, name string) context.Context {
+	return ceph.WithDeletionCheck(ctx, func(ctx context.Context) error {
+		u, err := c.dynamic.Resource(snapshotContentsGVR).Get(ctx, name, metav1.GetOptions{})
+		if err != nil {
+			return fmt.Errorf("read VolumeSnapshotContent %s: %w", name, err)
+		}
+		current, err := parseSnapshotContent(u)
+		if err == nil && current.Spec.DeletionPolicy != "Delete" {
+			return status.Errorf(codes.Aborted, "the snapshot is kept, because the deletionPolicy of %s has changed", name)
+		}
+		return err
+	})
 }
 
 // reconcileCeph creates Ceph's VolumeSnapshotClass, and looks for orphans there, while a StorageClass uses it.

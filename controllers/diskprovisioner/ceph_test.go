@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -18,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 )
 
@@ -82,4 +86,67 @@ func TestCephClaim_CannotCopyALocalVolume(t *testing.T) {
 	claim.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
 	f.addToCaches(cephClass(cephapi.Shared), claim)
 	f.expectClaimExplanation("of-2", "does not belong to driver "+cephapi.Driver)
+}
+
+func TestExplain_CephVolumeIsLost(t *testing.T) {
+	for want, answer := range map[string]error{
+		"":                              nil,
+		"Ceph does not have the volume": status.Error(codes.NotFound, "does not exist"),
+		"it is not known whether":       context.DeadlineExceeded,
+	} {
+		f := newFixture(t, nil)
+		claim, v := f.addClaim("data", "1Mi"), newCephPV()
+		claim.Spec.VolumeName, claim.Status.Phase = v.Name, corev1.ClaimBound
+		f.addToCaches(claim, v)
+		f.onCSICall = func(string, proto.Message) error { return answer }
+		f.expectClaimExplanation("of-data", want)
+	}
+}
+
+func newCephPV() *corev1.PersistentVolume {
+	v := newPVOnNode("", "pvc-data", "data")
+	v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle = cephapi.Driver, "shared/pvc-data"
+	v.Spec.Capacity = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Mi")}
+	return v
+}
+
+// slowCeph calls meanwhile before it deletes a volume.
+type slowCeph struct {
+	fakeCeph
+	meanwhile func()
+}
+
+func (s *slowCeph) Call(ctx context.Context, _ string, _, _ proto.Message) error {
+	s.meanwhile()
+	return ceph.FileSystem{Name: "shared"}.Delete(ctx, "pvc-data")
+}
+
+func TestCephDeletion_EndsIfThePVIsRetainedMeanwhile(t *testing.T) {
+	const program = `#!/bin/sh
+case "$*" in *"subvolume rm"*) : >"$0.removed";; *"subvolume ls"*) echo '[]';; *) echo '{}';; esac`
+	for _, policy := range []corev1.PersistentVolumeReclaimPolicy{corev1.PersistentVolumeReclaimDelete, corev1.PersistentVolumeReclaimRetain} {
+		dir, v := t.TempDir(), newCephPV()
+		t.Setenv("PATH", dir)
+		if err := os.WriteFile(dir+"/ceph", []byte(program), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		v.Spec.PersistentVolumeReclaimPolicy, v.Status.Phase = corev1.PersistentVolumeReclaimDelete, corev1.VolumeReleased
+		f := &fixture{t: t, cluster: runtimetest.New(t, v)}
+		slow := &slowCeph{meanwhile: func() {
+			changed := v.DeepCopy()
+			changed.Spec.PersistentVolumeReclaimPolicy = policy
+			if _, err := f.cluster.CoreV1().PersistentVolumes().Update(t.Context(), changed, metav1.UpdateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}}
+		var err error
+		if f.Controller, err = New(f.cluster.Deps(), noopQueue{}, WithCeph(f, slow), nil); err != nil {
+			t.Fatal(err)
+		}
+		f.addToCaches(v)
+		_, result := f.Reconcile(t.Context(), v.Name)
+		if _, err := os.Stat(dir + "/ceph.removed"); (err == nil) != (policy == corev1.PersistentVolumeReclaimDelete) {
+			t.Errorf("%s: got removed=%t and the result %v, want the data removed only for Delete", policy, err == nil, result)
+		}
+	}
 }

@@ -99,7 +99,11 @@ func (c *controller) explainBoundClaim(claim *corev1.PersistentVolumeClaim) []ru
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is gone and has its data: rejoin the host under this name, or delete the PVC and its pod to start with an empty volume", name), By: "you"}}
 	case err == nil && !kubenode.IsReady(node):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is not ready and has its data", name), By: "node " + name}}
-	case err == nil && name != cephLocation:
+	case name == cephLocation:
+		if waits := c.explainCephVolume(v.Spec.CSI.VolumeHandle); waits != nil {
+			return waits
+		}
+	case err == nil:
 		if why := c.explainMissingVolume(name, v.Spec.CSI.VolumeHandle); why != "" {
 			return []runtime.Wait{{For: "its data: " + why, By: "you"}}
 		}

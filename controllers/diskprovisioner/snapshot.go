@@ -378,7 +378,7 @@ func (c *controller) deleteSnapshot(ctx context.Context, s *snapshotContent) (ti
 	node := s.Annotations[snapshotNodeAnnotation]
 	_, err := c.nodeAt(node)
 	if err == nil {
-		callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
+		callCtx, cancel := context.WithTimeout(c.withSnapshotDeletionCheck(ctx, s.Name), nodeRequestTimeout)
 		defer cancel()
 		err = c.nodeClient.Call(callCtx, node, "DeleteSnapshot", &csi.DeleteSnapshotRequest{SnapshotId: s.Status.SnapshotHandle}, &csi.DeleteSnapshotResponse{})
 		if err != nil && status.Code(err) != codes.NotFound {

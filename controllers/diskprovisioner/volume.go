@@ -104,7 +104,7 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		}
 		return 0, c.deletePV(ctx, v)
 	}
-	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
+	callCtx, cancel := context.WithTimeout(c.withDeletionCheck(ctx, v), nodeRequestTimeout)
 	defer cancel()
 	err = c.nodeClient.Call(callCtx, name, "DeleteVolume", &csi.DeleteVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle}, &csi.DeleteVolumeResponse{})
 	if status.Code(err) == codes.FailedPrecondition {

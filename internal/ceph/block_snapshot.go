@@ -97,6 +97,9 @@ func (p BlockPool) CreateSnapshot(ctx context.Context, s Snapshot) error {
 func (p BlockPool) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	image, id, err := p.findSnapshot(ctx, s)
 	if id != 0 {
+		if err := checkDeletion(ctx); err != nil {
+			return err
+		}
 		err = p.rbdWithLock(ctx, s.Volume, image, "snap", "rm", "--no-progress", image+"@"+s.Name)
 	}
 	if err == nil {

@@ -178,6 +178,9 @@ func (f FileSystem) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	// The manager finishes a command even after the caller has given up. Listing first keeps an outage from queuing the removal.
 	err := f.Client.ceph(ctx, f.command("subvolume snapshot ls", s.Volume)...)
 	if err == nil {
+		if err := checkDeletion(ctx); err != nil {
+			return err
+		}
 		err = f.Client.ceph(ctx, f.command("subvolume snapshot rm", s.Volume, s.Name)...)
 	}
 	if failedWith(err, syscall.ENOENT) {

@@ -119,7 +119,10 @@ func testWithdrawnDeletion(t *testing.T, v ceph.Volumes, prefix string) {
 	volume, withdrawn := prefix+"-rescued", errors.New("withdrawn")
 	must(t, v.Create(t.Context(), volume, mib, nil))
 	ctx := ceph.WithDeletionCheck(t.Context(), func(context.Context) error { return withdrawn })
-	wantError(t, "delete", v.Delete(ctx, volume), withdrawn)
+	snapshot := ceph.Snapshot{Volume: volume, Name: "s"}
+	must(t, v.CreateSnapshot(t.Context(), snapshot))
+	wantError(t, "delete the snapshot", v.DeleteSnapshot(ctx, snapshot), withdrawn)
+	wantError(t, "delete the volume", v.Delete(ctx, volume), withdrawn)
 	wantSize(t, v, volume, mib)
 }
 
