@@ -56,7 +56,7 @@ func (p BlockPool) GrantCapture(ctx context.Context, volume string, a Attachment
 	if err != nil {
 		return Access{}, fmt.Errorf("clone the snapshot of the volume %s: %w", volume, err)
 	}
-	user, err := p.Client.createUser(ctx, a, "profile rbd", "osd",
+	user, err := p.Client.createUser(ctx, a, blockMonitorCaps, "osd",
 		fmt.Sprintf("profile rbd pool=%[1]q namespace=%[2]q, profile rbd-read-only pool=%[1]q namespace=%[3]q", p.Name, a.Volume, volume))
 	return Access{Client: user, Path: clone}, err
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -16,9 +17,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/disks/blockdev"
 	"github.com/tripod-cluster/tripod/internal/disks/freeze"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
 // Capture reads snapshots, also for a volume that is marked as live. A snapshot is atomic, so only the pods of several volumes
@@ -48,7 +49,7 @@ func (d backupDriver) Capture(ctx context.Context, request sitebackup.CaptureReq
 		v, err := d.open(ctx, volume.Handle, "ro")
 		if err == nil {
 			if opened = append(opened, v); v.Pool == cephapi.Shared {
-				err = v.mountSnapshot()
+				err = v.mountSnapshot(ctx)
 			}
 		}
 		if err != nil {
@@ -167,10 +168,20 @@ func (d backupDriver) podAttachments(volumes []sitebackup.CaptureVolume) ([]atta
 }
 
 // mountSnapshot covers a shared volume's current files with those of the attachment's snapshot.
-func (a *attachment) mountSnapshot() error {
-	dirs, _ := filepath.Glob(filepath.Join(a.Target, ceph.CapturePattern(a.Volume))) // The pattern is valid.
-	if len(dirs) != 1 {
+// Child processes do that, because a thread that waits for ceph-fuse cannot be killed.
+func (a *attachment) mountSnapshot(ctx context.Context) error {
+	parent, pattern := filepath.Split(filepath.Join(a.Target, ceph.CapturePattern(a.Volume)))
+	out, err := hosttool.Tool{Name: "ls", Package: "coreutils"}.Run(ctx, "-f", "-1", "--literal", "--", parent)
+	if err != nil {
+		return fmt.Errorf("look for the snapshot %s: %w", a.Volume, err)
+	}
+	names := slices.DeleteFunc(strings.Split(out, "\n"), func(name string) bool {
+		matches, _ := filepath.Match(pattern, name) // The pattern is valid.
+		return !matches
+	})
+	if len(names) != 1 {
 		return fmt.Errorf("the snapshot %s is missing from the volume: repeat the backup", a.Volume)
 	}
-	return mounts.Bind(dirs[0], a.Target, true)
+	_, err = mountTool.Run(ctx, "--no-canonicalize", "--rbind", parent+names[0], a.Target)
+	return err
 }

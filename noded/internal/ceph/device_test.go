@@ -95,3 +95,19 @@ func TestGrowMounted_DoesNotWaitForAHungDevice(t *testing.T) {
 		t.Errorf("got %v, want the end of the context", err)
 	}
 }
+
+func TestMountSnapshot_CoversTheVolumeWithItsOwnSnapshot(t *testing.T) {
+	prerequisite.LoopDevices(t) // This implies the right to mount.
+	target := t.TempDir()
+	runTool(t, "mkdir", "-p", target+"/.snap/_backup-a_12/wanted", target+"/.snap/_backup-ab_12/other")
+	if err := (&attachment{Volume: "backup-c", Target: target}).mountSnapshot(t.Context()); err == nil {
+		t.Fatal("got no error for a missing snapshot")
+	}
+	if err := (&attachment{Volume: "backup-a", Target: target}).mountSnapshot(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer runTool(t, "umount", target)
+	if got := runTool(t, "ls", "-A", target); got != "wanted" {
+		t.Errorf("got the files %q, want those of the snapshot", got)
+	}
+}
