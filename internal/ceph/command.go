@@ -14,6 +14,12 @@ import (
 //go:embed command.py
 var commandScript string
 
+// CephVolumeScript is a Python program that runs ceph-volume without a key in the process list. Its first argument is a JSON
+// list of options for the LVM commands.
+//
+//go:embed ceph_volume.py
+var CephVolumeScript string
+
 var pythonInterpreter = regexp.MustCompile(`^#! ?(/\S+/python3[.\d]*)\s`)
 
 // commandLine returns the words that start one of Ceph's programs. commandScript replaces the program ceph if that names

@@ -2,16 +2,13 @@ package daemons
 
 import (
 	"context"
-	_ "embed"
 	"encoding/json"
 	"errors"
 
+	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 	"github.com/tripod-cluster/tripod/internal/host/lvmfilter"
 )
-
-//go:embed ceph_volume.py
-var cephVolumeScript string
 
 // runCephVolume runs ceph-volume so that no key is in the process list, and LVM reads no pod's volume.
 func runCephVolume(ctx context.Context, args ...string) error {
@@ -24,7 +21,7 @@ func runCephVolume(ctx context.Context, args ...string) error {
 		return err
 	}
 	// Ceph's packages install their modules for this interpreter.
-	_, err = run(ctx, append([]string{"/usr/bin/python3", "-I", "-c", cephVolumeScript, string(options)}, args...)...)
+	_, err = run(ctx, append([]string{"/usr/bin/python3", "-I", "-c", ceph.CephVolumeScript, string(options)}, args...)...)
 	if exit, ok := errors.AsType[*hosttool.ExitError](err); ok {
 		exit.Name = "ceph-volume"
 	}

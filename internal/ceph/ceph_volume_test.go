@@ -1,6 +1,6 @@
 //go:build system
 
-package daemons
+package ceph_test
 
 import (
 	"os"
@@ -27,9 +27,8 @@ PATH=$2:$PATH /usr/bin/python3 -I -c "$3" '["--config", "the filter"]'
 `
 
 func TestCephVolumeScript_HidesTheKeyAndFiltersLVM(t *testing.T) {
-	prerequisite.Root(t)
 	dir, key := t.TempDir(), string(ceph.NewKey())
-	script := strings.Replace(cephVolumeScript, "main.Volume()", `from ceph_volume.api import lvm
+	script := strings.Replace(ceph.CephVolumeScript, "main.Volume()", `from ceph_volume.api import lvm
 from ceph_volume.devices.lvm.prepare import prepare_utils
 conf.cluster, system.chown = "ceph", os.stat
 prepare_utils.write_keyring("0", "`+key+`")
