@@ -10,7 +10,6 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 const withheldText = "the details are withheld, because this peer cannot read all secret values: see `controld status` on a peer"
@@ -97,11 +96,13 @@ func freeTexts(s *peer.Status) []*string {
 		}
 	}
 	if b := s.Backup; b != nil {
-		for _, run := range []*sitebackup.Run{b.Backup, b.Verify} {
-			if run != nil {
-				texts = append(texts, &run.Error)
-				addAll(run.Problems)
-			}
+		if b.Backup != nil {
+			texts = append(texts, &b.Backup.Error)
+			addAll(b.Backup.Problems)
+		}
+		if b.Verify != nil {
+			texts = append(texts, &b.Verify.Error)
+			addAll(b.Verify.Problems)
 		}
 		for i := range b.Volumes {
 			texts = append(texts, &b.Volumes[i].Reason)

@@ -4,15 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 func TestStatus_RedactsEveryMessage(t *testing.T) {
@@ -23,16 +22,19 @@ func TestStatus_RedactsEveryMessage(t *testing.T) {
 		Health:      health.FromMessages(health.LeaderTaskFailing, "", message),
 		Duties:      []peer.DutyStatus{{Message: message, LastError: message}},
 		Nodes:       []peer.NodeStatus{{Short: map[string]string{"DiskPressure": message}}},
-		Snapshots:   []backup.PlaceStatus{{Error: message, Check: &backup.Check{Error: message}}},
 		Supply:      &peer.SupplyStatus{Worries: []string{message}},
 		Encryption:  &peer.EncryptionStatus{Problem: message},
 		Security:    &peer.SecurityStatus{Pending: []string{message}, Blocked: []string{message}},
 		Operations:  []peer.Operation{{Progress: message}},
 		Authorities: peer.AuthoritiesStatus{Problem: message},
-		Backup: &sitebackup.Status{
-			State:   sitebackup.State{Backup: &sitebackup.Run{Error: message, Problems: []string{message}}},
-			Volumes: []sitebackup.VolumeStatus{{Reason: message}}, Restores: []sitebackup.Restore{{Error: message}},
-		},
+	}
+	const backups = `{
+		"snapshots": [{"error": %[1]q, "check": {"error": %[1]q}}],
+		"backup": {"backup": {"error": %[1]q, "problems": [%[1]q]}, "verify": {"error": %[1]q, "problems": [%[1]q]},
+			"volumes": [{"reason": %[1]q}], "restores": [{"error": %[1]q}]}
+	}`
+	if err := json.Unmarshal(fmt.Appendf(nil, backups, message), &original); err != nil {
+		t.Fatal(err)
 	}
 	for _, readErr := range []error{nil, errors.New("the KMS plugin is down")} {
 		server := Server{
