@@ -216,7 +216,11 @@ func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, nodes [
 func (b *backupRun) recordResults(ctx context.Context, job *startedJob, after inventory) error {
 	for i, v := range job.volumes {
 		repository := job.request.Volumes[i].Repository
-		failure := cmp.Or(job.err, after.checkNotMoved(v))
+		moved := after.checkNotMoved(v)
+		if moved != nil && b.markDeletedClaims(ctx, []*volume{v}) { // That pod uses a new PVC of the same name.
+			moved = nil
+		}
+		failure := cmp.Or(job.err, moved)
 		mayRepeat := errors.Is(failure, sitebackup.ErrDisturbed)
 		if failure == nil {
 			failure = b.accept(ctx, v, repository, job.results[i])

@@ -103,6 +103,15 @@ func (s site) cancelBackup(t *testing.T, _ destination) {
 	s.expectRecovery(t)
 }
 
+// deleteDuringBackup deletes a namespace whose volume waits for its turn behind the writer's.
+func (s site) deleteDuringBackup(t *testing.T, _ destination) {
+	s.deploy(t, "hooks")
+	wait := s.startSlowBackup(t)
+	s.deleteNamespace(t, "hooks")
+	expectExit(t, wait(), 0, "")
+	expectVolume(t, s.sets(t)[0], hooksPVC, sb.Saved)
+}
+
 // startSlowBackup returns while the worker uploads the writer's volume.
 func (s site) startSlowBackup(t *testing.T) func() testbed.Result {
 	t.Helper()

@@ -59,6 +59,7 @@ func TestBackup_RestoresVolumesAndSite(t *testing.T) {
 	faultSteps("directory", directory)
 	stepWith(directory, "namespace", s.restoreNamespace)
 	stepWith(directory, "hooks", s.runHooks)
+	stepWith(directory, "deletion", s.deleteDuringBackup)
 	stepWith(directory, "opt-out", s.optOut)
 	stepWith(directory, "gateway", s.checkNodeAccess)
 	stepWith(directory, "cancel", s.cancelBackup)
