@@ -67,6 +67,8 @@ type JobEvent struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// Disturbed says that Error was caused by ErrDisturbed.
 	Disturbed bool `json:"disturbed,omitempty"`
+	// TooSmall is set if Error was caused by a TooSmallError, and has its AtMost.
+	TooSmall *Footprint `json:"tooSmall,omitempty"`
 	// Results has the order of BackupJob.Volumes. It is empty if Error is set.
 	Results []VolumeResult `json:"results,omitempty"`
 }

@@ -67,6 +67,9 @@ func (v *volume) prepare(ctx context.Context, live bool) (err error) {
 	if v.source.Snapshots {
 		v.view.Method = sitebackup.MethodSnapshot
 	}
+	if v.root != nil {
+		v.view.MountID = mountID(v.root, v.source.Volume.FSType)
+	}
 	if err := v.flush(); err != nil { // Only flushed data is counted.
 		return err
 	}

@@ -24,6 +24,7 @@ type backup struct {
 	gateway       *gatewayClient
 	hooks         *hookRunner
 	progress      *progressTracker
+	parents       *parentSnapshots
 	cleanupFailed func(error)
 }
 
@@ -116,11 +117,14 @@ func (b backup) uploadVolumes(ctx context.Context, capture sitebackup.Capture, r
 			continue
 		}
 		b.progress.setStep("backing up " + volume.Key())
-		data, err := b.upload(ctx, volume, view)
-		switch {
+		data, footprint, err := b.upload(ctx, volume, view, capture)
+		switch err = b.hideFileNames(volume, err); {
 		case err == nil:
 			data.Repository = volume.Repository
-			results[i] = sitebackup.VolumeResult{Outcome: sitebackup.Saved, Method: view.Method, Captured: capture.Time, PauseSeconds: capture.Pause.Seconds(), Data: data}
+			results[i] = sitebackup.VolumeResult{
+				Outcome: sitebackup.Saved, Method: view.Method, Captured: capture.Time, PauseSeconds: capture.Pause.Seconds(),
+				Data: data, Footprint: footprint,
+			}
 		case ctx.Err() != nil || errors.Is(err, sitebackup.ErrFull):
 			return fmt.Errorf("back up %s: %w", volume.Key(), err)
 		default:
@@ -131,17 +135,39 @@ func (b backup) uploadVolumes(ctx context.Context, capture sitebackup.Capture, r
 	return nil
 }
 
-func (b backup) upload(ctx context.Context, volume sitebackup.BackupVolume, view sitebackup.View) (sitebackup.Data, error) {
+// hideFileNames moves the names of a volume's files from an error to the journal, because a set's manifest has the error
+// without encryption.
+func (b backup) hideFileNames(volume sitebackup.BackupVolume, err error) error {
+	causes, hasNames := restic.CausesWithoutNames(err)
+	if !hasNames {
+		return err
+	}
+	b.cfg.Node.Log.Warn("cannot back up a volume", "pvc", volume.Key(), "err", err)
+	return fmt.Errorf("restic cannot save the volume (%s): `journalctl -u noded` on node %s has the details and the names of the files",
+		cmp.Or(strings.Join(causes, ", "), "no known cause"), b.cfg.Node.Name)
+}
+
+func (b backup) upload(ctx context.Context, volume sitebackup.BackupVolume, view sitebackup.View, capture sitebackup.Capture,
+) (sitebackup.Data, sitebackup.Footprint, error) {
 	repository := b.gateway.repository(volume.Repository, volume.Password)
 	repository.Progress = func(p sitebackup.Progress) { b.progress.update(volume.Handle, p) }
-	options := restic.BackupOptions{Tag: b.job.Set, Parent: volume.Parent}
-	if !view.Block {
-		return repository.BackupDir(ctx, view.Path, options)
+	if view.Block {
+		data, err := uploadDevice(ctx, repository, view, b.job.Set)
+		return data, sitebackup.Footprint{}, err
 	}
+	options := restic.VolumeOptions{Tag: b.job.Set, Parent: b.parents.find(volume.Parent, view), Live: view.Method == sitebackup.MethodLive}
+	data, footprint, err := repository.BackupVolume(ctx, view.Path, options)
+	if err == nil {
+		b.parents.replace(volume.Parent, restic.Parent{Snapshot: data.Snapshot, From: capture.Time, To: capture.Time.Add(capture.Pause)}, view)
+	}
+	return data, footprint, err
+}
+
+func uploadDevice(ctx context.Context, repository restic.Repository, view sitebackup.View, set string) (sitebackup.Data, error) {
 	device, err := os.Open(view.Path)
 	if err != nil {
 		return sitebackup.Data{}, err
 	}
 	defer device.Close()
-	return repository.BackupStream(ctx, sitebackup.BlockVolumePath, io.LimitReader(device, view.Bytes), view.Bytes, options)
+	return repository.BackupStream(ctx, sitebackup.BlockVolumePath, io.LimitReader(device, view.Bytes), view.Bytes, restic.BackupOptions{Tag: set})
 }

@@ -43,6 +43,9 @@ func streamEvents(ctx context.Context, w http.ResponseWriter, work func(context.
 	if err != nil {
 		last.Error, last.Disturbed = err.Error(), errors.Is(err, sitebackup.ErrDisturbed)
 	}
+	if tooSmall, ok := errors.AsType[*sitebackup.TooSmallError](err); ok {
+		last.TooSmall = &tooSmall.AtMost
+	}
 	send(last)
 	return err
 }

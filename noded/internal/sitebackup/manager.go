@@ -61,6 +61,7 @@ type Manager struct {
 	tempDir    string
 	hooks      *hookRunner
 	volumes    keyLocks
+	parents    parentSnapshots
 	recovered  chan struct{}
 	cleanupErr atomic.Pointer[error] // It stays until the next start of noded repeats the cleanup.
 }
@@ -189,7 +190,10 @@ func (m *Manager) runJob(ctx context.Context, job sitebackup.Job, progress *prog
 func (m *Manager) runBackup(ctx context.Context, job sitebackup.BackupJob, driver sitebackup.VolumeDriver, gateway *gatewayClient,
 	progress *progressTracker,
 ) ([]sitebackup.VolumeResult, error) {
-	b := backup{job: job, cfg: m.cfg, driver: driver, gateway: gateway, hooks: m.hooks, progress: progress, cleanupFailed: m.cleanupFailed}
+	b := backup{
+		job: job, cfg: m.cfg, driver: driver, gateway: gateway, hooks: m.hooks, progress: progress, parents: &m.parents,
+		cleanupFailed: m.cleanupFailed,
+	}
 	if len(job.Volumes) == 0 {
 		return nil, b.runHooksOnly(ctx)
 	}

@@ -25,12 +25,24 @@ func restore(ctx context.Context, job sitebackup.RestoreJob, driver sitebackup.V
 		case view.Block:
 			return restoreDevice(ctx, repository, job.Data, view)
 		}
-		return repository.RestoreDir(ctx, job.Data.Snapshot, "", view.Path)
+		return restoreFiles(ctx, repository, job.Data, view)
 	})
 	if err == nil {
 		progress.finish(job.Handle, job.Data.Bytes)
 	}
 	return err
+}
+
+func restoreFiles(ctx context.Context, repository restic.Repository, data sitebackup.Data, view sitebackup.View) error {
+	err := repository.RestoreDir(ctx, data.Snapshot, "", view.Path)
+	if !errors.Is(err, restic.ErrNoSpace) {
+		return err
+	}
+	atMost, measureErr := repository.MaxFootprint(ctx, data.Snapshot, view.Path)
+	if measureErr != nil {
+		return errors.Join(err, measureErr)
+	}
+	return &sitebackup.TooSmallError{Err: err, AtMost: atMost}
 }
 
 func restoreDevice(ctx context.Context, repository restic.Repository, data sitebackup.Data, view sitebackup.View) error {

@@ -29,7 +29,7 @@ var errSilent = fmt.Errorf("the node has not answered for %s: check its network 
 //
 // A backup has one result for each volume, which is Saved or Failed. If the node found the destination full or the
 // repository damaged, errors.Is matches the error with sitebackup.ErrFull or restic.ErrDamaged. It also keeps
-// sitebackup.ErrDisturbed.
+// sitebackup.ErrDisturbed and sitebackup.TooSmallError.
 func Run(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -69,6 +69,9 @@ func Run(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress 
 }
 
 func results(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.VolumeResult, error) {
+	if last.Error != "" && last.TooSmall != nil {
+		return nil, &sitebackup.TooSmallError{Err: errors.New(truncate(last.Error)), AtMost: *last.TooSmall}
+	}
 	if last.Error != "" {
 		return nil, &jobError{message: truncate(last.Error), full: last.Full, damaged: last.Damaged, disturbed: last.Disturbed}
 	}

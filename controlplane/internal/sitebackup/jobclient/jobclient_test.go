@@ -81,6 +81,13 @@ func TestRun_ReportsFailures(t *testing.T) {
 	}
 }
 
+func TestRun_ReportsATooSmallVolume(t *testing.T) {
+	_, err := Run(t.Context(), fakeNode{lines: `{"done":true,"error":"no space","tooSmall":{"inodes":7}}`}, oneVolume, nil)
+	if got, ok := errors.AsType[*sitebackup.TooSmallError](err); !ok || got.AtMost.Inodes != 7 {
+		t.Errorf("got %#v, want a TooSmallError with the node's numbers", err)
+	}
+}
+
 func TestRun_EndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
