@@ -34,6 +34,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/handshake"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/internal/openapidocs"
+	"github.com/tripod-cluster/tripod/apiserver/internal/restoredclaims"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
 	"github.com/tripod-cluster/tripod/internal/kube/intern"
@@ -231,6 +232,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	})
 
 	crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdpaths.Validator{})
+	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredclaims.Mutator{})
 
 	v, err := newVersion(kube.EffectiveVersion, s.Version)
 	if err != nil {

@@ -60,6 +60,7 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 	c.Flags().StringVar(&volumes.from, "pvc", "", "restore only the volume of this PVC")
 	c.Flags().StringVar(&volumes.to, "to", "", "with --pvc: name of the new PVC (default: the old name)")
 	c.Flags().StringVar(&volumes.storageClass, "storage-class", "", "with --pvc: StorageClass of the new PVC (default: the old class)")
+	c.Flags().StringVar(&volumes.size, "size", "", "with --pvc: size of the new volume, such as 20Gi (default: the old size, or more if the files need it)")
 	c.Flags().StringVar(&volumes.node, "node", "", "with --namespace: fill the volumes on this node without waiting for a pod")
 	c.Flags().BoolVar(&volumes.wait, "wait", false, "with --namespace: wait until the restored PVCs are bound")
 	c.Flags().BoolVar(&isSite, "site", false, "restore the whole site, on a host that is not a peer")
@@ -76,7 +77,7 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 // never select a larger restore.
 func checkBackupRestoreFlags(c *cobra.Command, isSite bool) error {
 	siteFlags := []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted"}
-	objectFlags, claimFlags := []string{"only-deleted", "exclude", "include"}, []string{"pvc", "to", "storage-class"}
+	objectFlags, claimFlags := []string{"only-deleted", "exclude", "include"}, []string{"pvc", "to", "storage-class", "size"}
 	value := func(name string) string { return c.Flags().Lookup(name).Value.String() }
 	kind, rejected := "a namespace", slices.Concat(siteFlags, claimFlags)
 	switch {
@@ -96,7 +97,12 @@ func checkBackupRestoreFlags(c *cobra.Command, isSite bool) error {
 		}
 		return nil
 	}
-	for _, name := range append(claimFlags, "node") {
+	if c.Flags().Changed("size") {
+		if _, err := parseVolumeSize(value("size")); err != nil {
+			return err
+		}
+	}
+	for _, name := range []string{"pvc", "to", "storage-class", "node"} {
 		if c.Flags().Changed(name) && len(validation.IsDNS1123Subdomain(value(name))) > 0 {
 			return fmt.Errorf("--%s: %q is not a valid name: use lower-case letters, digits, hyphens and dots", name, value(name))
 		}
@@ -109,14 +115,6 @@ func announceRestoredSet(c *cobra.Command, set sitebackup.SetInfo) {
 	if set.State != sitebackup.Complete {
 		c.PrintErrf("warning: the set is %s, so some volumes or images may not be restorable: see `controld backup list %s`\n", set.State, set.ID)
 	}
-}
-
-// warnAboutClaimManifests names no PVC, because the manifests are outside the cluster. Removing volumeName from one would
-// not help: kubectl and Helm would then try to clear the field.
-func warnAboutClaimManifests(c *cobra.Command) {
-	c.PrintErrln("warning: a restored PVC has a new volume and data source, and the API refuses a manifest that names the old ones.\n" +
-		"If a PVC's manifest sets dataSource or dataSourceRef, remove that field before you apply it again.\n" +
-		"If it sets volumeName, change that to the volume that `kubectl get pvc` shows once the PVC is Bound.")
 }
 
 // makeRestoreDir creates a private temporary directory on disk, because /tmp may be in memory.

@@ -145,9 +145,6 @@ func (r *siteRestore) finish(c *cobra.Command) error {
 	if path := cfg.BackupDirectory.Path; path != "" && !belongsToControld(filepath.Join(path, sitebackup.RootDir)) {
 		c.PrintErrf("warning: the backups belong to another user ID than controld has on this host: run `chown -R controld: %s`\n", path)
 	}
-	if len(r.options.BackupSet.Volumes) > 0 {
-		warnAboutClaimManifests(c)
-	}
 	fmt.Fprintf(c.OutOrStdout(), `
 Next steps:
   1. Copy the settings that you need, such as storage pools, from the old hosts' files in

@@ -18,15 +18,18 @@ import (
 
 func TestBackupRestore_RejectsAmbiguousFlags(t *testing.T) {
 	for flags, want := range map[string]string{
-		"":                            "choose what to restore",
-		"--pvc data":                  "choose what to restore",
-		"--namespace=":                "not a valid namespace name",
-		"-n shop --pvc=":              "not a valid name",
-		"-n shop --pvc data --to a/b": "not a valid name",
-		"-n shop --to copy":           "--to does not apply",
-		"-n shop --include=":          "--include is empty",
-		"-n shop --site":              "--namespace does not apply",
-		"--site":                      "--recovery-key FILE",
+		"":                              "choose what to restore",
+		"--pvc data":                    "choose what to restore",
+		"--namespace=":                  "not a valid namespace name",
+		"-n shop --pvc=":                "not a valid name",
+		"-n shop --pvc data --to a/b":   "not a valid name",
+		"-n shop --to copy":             "--to does not apply",
+		"-n shop --include=":            "--include is empty",
+		"-n shop --site":                "--namespace does not apply",
+		"-n shop --pvc data --size big": "is not a size",
+		"-n shop --pvc data --size=":    "is not a size",
+		"-n shop --size 1Gi":            "--size does not apply",
+		"--site":                        "--recovery-key FILE",
 	} {
 		c := root()
 		c.SetArgs(append([]string{"backup", "restore", "latest", "--yes"}, strings.Fields(flags)...))

@@ -34,9 +34,9 @@ const restoreStatusTimeout = 2 * time.Minute
 
 // volumeRestore is `controld backup restore --namespace`, with or without --pvc.
 type volumeRestore struct {
-	objects                      namespaceRestore
-	from, to, storageClass, node string
-	wait                         bool
+	objects                            namespaceRestore
+	from, to, storageClass, node, size string
+	wait                               bool
 
 	client  kubernetes.Interface
 	set     sitebackup.SetInfo
@@ -65,9 +65,6 @@ func (r *volumeRestore) run(c *cobra.Command, f *flags, set string) (err error) 
 		err = r.restoreClaim(c)
 	} else {
 		err = r.restoreNamespace(c, f)
-	}
-	if len(r.started) > 0 && (r.to == "" || r.to == r.from) {
-		warnAboutClaimManifests(c)
 	}
 	switch {
 	case len(r.started) == 0, err != nil && cli.ExitCode(err) != cli.ExitDegraded:
@@ -111,6 +108,16 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
 		return err
 	}
 	target := sitebackup.RestoreTarget{From: source.Claim, To: sitebackup.Claim{Namespace: namespace, Name: cmp.Or(r.to, r.from)}}
+	if r.size != "" {
+		if target.SizeBytes, err = parseVolumeSize(r.size); err != nil {
+			return err
+		}
+	}
+	planned := sitebackup.Restore{Source: source, SizeBytes: target.SizeBytes}
+	if err := planned.CheckSize(); err != nil {
+		return err
+	}
+	size := disks.Bytes(planned.VolumeBytes(source.Footprint.FSType))
 	claims := r.client.CoreV1().PersistentVolumeClaims(namespace)
 	claim, err := claims.Get(ctx, target.To.Name, metav1.GetOptions{})
 	isNew := apierrors.IsNotFound(err)
@@ -126,7 +133,7 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
 		return fmt.Errorf("PVC %s already exists with another StorageClass: delete it first", target.To.Key())
 	}
 	plan := cli.Plan{
-		Effects:    fmt.Sprintf("PVC %s gets a new volume of %s with the data of PVC %s in set %s.", target.To.Key(), disks.Bytes(source.CapacityBytes), r.from, r.set.ID),
+		Effects:    fmt.Sprintf("PVC %s gets a new volume of %s with the data of PVC %s in set %s.", target.To.Key(), size, r.from, r.set.ID),
 		Unattended: cli.Refuse("nothing was changed: add --yes to restore the PVC"),
 	}
 	if proceed, err := cli.Confirm(c, plan); !proceed {
@@ -135,6 +142,9 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
 	if err := r.start(ctx, target); err != nil {
 		return err
 	}
+	if target.SizeBytes != 0 && r.started[0].SizeBytes != target.SizeBytes {
+		return errors.New("--size has had no effect: the volume is already filled, or the leader's release does not support it")
+	}
 	if isNew {
 		restoreclaim.SetSource(claim, r.started[0].Token, r.node)
 		if _, err := claims.Create(ctx, claim, metav1.CreateOptions{}); err != nil {
@@ -142,6 +152,14 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
 		}
 	}
 	return cli.Print(c, r.started[0], cli.Text("The restore of PVC %s has started.\n", target.To.Key()))
+}
+
+func parseVolumeSize(text string) (int64, error) {
+	size, err := resource.ParseQuantity(text)
+	if err != nil || size.Sign() <= 0 {
+		return 0, fmt.Errorf("--size: %q is not a size: write it as in a PVC, such as 20Gi", text)
+	}
+	return size.Value(), nil
 }
 
 // newClaim returns the PVC to create, after a server-side dry run.
