@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/export"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/supportbundle"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/internal/namespacerestore"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate/amend"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/snapshotkeys"
@@ -84,6 +85,9 @@ func ProtectVolumes(ctx context.Context, restored, replaced *store.Store, encryp
 func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig string, out io.Writer) {
 	amend.ReportReruns(ctx, restored, encryptionConfig, out)
 }
+
+// RestoreAdmission predicts what LimitRanges and ResourceQuotas do with the objects of a restored namespace.
+type RestoreAdmission = namespacerestore.Admission
 
 // RecordNamespaceRestore adds the restore of a namespace from a snapshot to this peer's timeline.
 func RecordNamespaceRestore(cfg peer.Config, namespace, snapshot string) error {

@@ -3,41 +3,64 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 const listVolumesTimeout = 10 * time.Second
 
+var errNodeDeleted = errors.New("the Node does not exist")
+
 func (r *volumeRestore) listVolumes(ctx context.Context, node string) ([]disks.VolumeInfo, error) {
-	body, err := r.client.CoreV1().RESTClient().Get().Resource("nodes").Name(node).SubResource("proxy").Suffix(disks.Path, "volumes").Timeout(listVolumesTimeout).DoRaw(ctx)
-	var list disks.Volumes
-	if err == nil {
-		err = json.Unmarshal(body, &list)
+	_, err := r.client.CoreV1().Nodes().Get(ctx, node, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, errNodeDeleted
 	}
-	return list.Volumes, err
+	if err != nil {
+		return nil, err
+	}
+	request := r.client.CoreV1().RESTClient().Get().Resource("nodes").Name(node).SubResource("proxy").Suffix(disks.Path, "volumes")
+	body, err := request.Timeout(listVolumesTimeout).DoRaw(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var list disks.Volumes
+	if err := json.Unmarshal(body, &list); err != nil {
+		return nil, err
+	}
+	return list.Volumes, nil
 }
 
-// missingVolumeCheck returns a function that reports whether a local PV's node lacks its volume. It asks each node once.
-func missingVolumeCheck(c *cobra.Command, list func(context.Context, string) ([]disks.VolumeInfo, error)) func(*corev1.PersistentVolume) bool {
+// missingVolumeCheck returns a function that fails unless a local PV's node confirms that it has the volume. It asks each
+// node once.
+func missingVolumeCheck(c *cobra.Command, list func(context.Context, string) ([]disks.VolumeInfo, error)) func(*corev1.PersistentVolume) error {
 	volumes, failures := map[string][]disks.VolumeInfo{}, map[string]error{}
-	return func(pv *corev1.PersistentVolume) bool {
+	return func(pv *corev1.PersistentVolume) error {
 		node := localVolumeNode(pv)
 		if node == "" {
-			return false
+			return nil
 		}
 		if _, asked := volumes[node]; !asked {
-			if volumes[node], failures[node] = list(c.Context(), node); failures[node] != nil {
-				c.PrintErrf("note: cannot check that node %q still has its volumes: %s\n", node, health.Printable(failures[node].Error()))
-			}
+			volumes[node], failures[node] = list(c.Context(), node)
 		}
-		return failures[node] == nil && !slices.ContainsFunc(volumes[node], func(v disks.VolumeInfo) bool { return v.Handle == pv.Spec.CSI.VolumeHandle })
+		switch err := failures[node]; {
+		case errors.Is(err, errNodeDeleted):
+			return fmt.Errorf("its volume is on node %s, which is no longer in the cluster: join that host again", node)
+		case err != nil:
+			return fmt.Errorf("node %s does not confirm that it still has its volume (%w): bring that node back", node, err)
+		case !slices.ContainsFunc(volumes[node], func(v disks.VolumeInfo) bool { return v.Handle == pv.Spec.CSI.VolumeHandle }):
+			return errors.New("its volume is missing from its node: mount the disk that holds it")
+		}
+		return nil
 	}
 }
 

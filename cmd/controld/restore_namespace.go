@@ -34,7 +34,7 @@ func (r *namespaceRestore) addFlags(c *cobra.Command) {
 // --namespace, as from an unset shell variable, must never replace the whole cluster.
 func restoresNamespace(c *cobra.Command) (bool, error) {
 	selected := c.Flags().Changed("namespace")
-	for _, name := range []string{"only-deleted", "exclude", "include", "output"} {
+	for _, name := range []string{"only-deleted", "exclude", "include"} {
 		if !selected && c.Flags().Changed(name) {
 			return false, fmt.Errorf("--%s needs --namespace: leave it out for a restore of the whole cluster or its dry run", name)
 		}
@@ -60,7 +60,9 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 	if err != nil {
 		return err
 	}
-	cluster.Preflight(c.Context(), plan)
+	if err := cluster.Preflight(c.Context(), plan); err != nil {
+		return err
+	}
 	preview := func(w io.Writer) error { plan.PrintPreview(w); return nil }
 	confirmation := cli.Plan{
 		Preview: func(io.Writer) error { return cli.PrintPreview(c, plan, preview) },

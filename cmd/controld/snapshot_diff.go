@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
@@ -86,7 +87,12 @@ func connectAsAdmin() (*namespacerestore.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return namespacerestore.Connect(config)
+	cluster, err := namespacerestore.Connect(config)
+	if err != nil {
+		return nil, err
+	}
+	cluster.Admission, cluster.ShowProgress = controlplane.RestoreAdmission{}, cli.Watch(os.Stderr, 0).Show
+	return cluster, nil
 }
 
 func adminRESTConfig() (*rest.Config, error) {

@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/util/retry"
 
 	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
@@ -24,84 +25,88 @@ var metadataBackoff = wait.Backoff{Steps: 10, Duration: 10 * time.Millisecond, F
 
 var errChangedMeanwhile = errors.New("another client changed it during the restore")
 
-// Preflight sends the planned updates and new workloads as server-side dry runs, and adds the API's warnings to the plan.
-// An update that the API rejects as invalid, usually because a field is immutable, becomes a warning. A rejected
-// creation does not, because it may depend on an earlier step.
-func (c *Cluster) Preflight(ctx context.Context, plan *Plan) {
-	namespaceChanges := slices.ContainsFunc(plan.Steps, func(s *Step) bool { return s.Kind == kindNamespace && s.writes() })
-	for _, step := range plan.Steps {
-		if step.Action != Revert && (step.phase() != phaseWorkloads || namespaceChanges) {
-			continue
-		}
-		warnings, err := c.writeWithWarnings(ctx, step, metav1.DryRunAll)
-		switch {
-		case step.Action == Revert && apierrors.IsInvalid(err):
-			step.Action = Keep
-			step.Warning = "it cannot be reverted in place: " + step.adviceAfterRejection() + ". The API said: " + step.describe(err)
-		case !namespaceChanges || step.Kind == kindNamespace: // The labels of the Namespace select the policies that warn.
-			step.addAPIWarnings(warnings)
-		}
-	}
-}
-
-func (s *Step) addAPIWarnings(warnings []string) {
-	for _, warning := range warnings {
-		if s.Kind == kindSecret {
-			warning = "(hidden, because it may quote a value)"
-		}
-		s.warn("the API warns: %s", warning)
-	}
-}
-
-// adviceAfterRejection never suggests deleting an object that may take volumes with it. An operator rejects, for example,
-// a return to a smaller volume size, and an admission policy may reject the update of any kind.
-func (s *Step) adviceAfterRejection() string {
-	if slices.Contains([]string{kindNamespace, kindClaim, kindStatefulSet}, s.Kind) || isCustomResource(s.saved) {
-		return "undo the changes that you can by hand, because deleting it may also delete volumes and their data"
-	}
-	return "if a field is immutable, delete it and run the restore again"
-}
-
 // Apply executes a plan and records the result in each step. It calls progress when a step has ended, or begins to wait.
-func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Step, retrying bool)) error {
-	written, failed := slices.Clone(plan.unfinished), 0
-	var postponed []*Step
-	for current := range phaseNone {
-		steps := slices.DeleteFunc(slices.Clone(plan.Steps), func(s *Step) bool { return s.phase() != current })
-		if current == phaseAfterWorkloads {
-			steps = slices.Concat(postponed, steps)
+func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Step, retrying bool)) (err error) {
+	defer func() {
+		for _, exemption := range plan.exemptions {
+			err = errors.Join(err, c.endExemption(ctx, plan, exemption))
 		}
-		left, err := c.applyPhase(ctx, steps, current == phaseConfiguration, progress)
-		if err != nil {
-			return fmt.Errorf("the restore was interrupted: run the command again to complete it: %w", err)
-		}
-		postponed = append(postponed, left...)
-		for _, step := range steps {
-			if step.Done {
-				written = append(written, step.saved)
-			} else if !slices.Contains(left, step) {
-				failed++
-			}
-		}
-		if failed > 0 && current <= phaseData {
-			return errors.New("no workload was restored, because objects that workloads depend on failed: fix the cause or use --exclude, and run the command again")
-		}
+	}()
+	if err := c.beginExemptions(ctx, plan); err != nil {
+		return err
 	}
-	if failed > 0 { // A failed object may be an owner, so the next run restores the metadata.
-		return fmt.Errorf("%d of the objects could not be restored: fix the cause or use --exclude, and run the command again", failed)
+	if err := c.applyPhases(ctx, plan, progress); err != nil { // A failed object may be an owner, so the next run restores the metadata.
+		return err
 	}
 	if err := c.restoreRecords(ctx, plan); err != nil { // They come last, so that the start refuses a partial restore.
 		return fmt.Errorf("restore the held objects of namespace %s: %w: run the command again", plan.Namespace, err)
 	}
-	for _, saved := range written {
-		if plan.restoresStatus {
+	written := slices.Clone(plan.unfinished)
+	for _, step := range plan.Steps {
+		if step.Done {
+			written = append(written, step.saved)
+		}
+	}
+	if plan.restoresStatus {
+		err := inParallel(ctx, c, "restoring the status", written, func(ctx context.Context, saved *object) error {
 			if err := retry.OnError(metadataBackoff, isTemporary, func() error { return c.restoreStatus(ctx, saved) }); err != nil {
 				return fmt.Errorf("restore the status of %q: %w", refOf(saved), err)
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
+	}
+	return inParallel(ctx, c, "restoring owners and field managers", written, func(ctx context.Context, saved *object) error {
 		if err := retry.OnError(metadataBackoff, isTemporary, func() error { return c.restoreMetadata(ctx, saved) }); err != nil {
 			return fmt.Errorf("restore the owners and field managers of %q: %w: run the command again", refOf(saved), err)
 		}
+		return nil
+	})
+}
+
+func (c *Cluster) applyPhases(ctx context.Context, plan *Plan, progress Progress) error {
+	report := func(step *Step, retrying bool) {
+		switch {
+		case step.parent == nil, retrying:
+			progress(step, retrying)
+		case !step.Done:
+			step.parent.Done, step.parent.Error = false, step.Error
+			progress(step.parent, false)
+		}
+	}
+	failed := 0
+	var postponed []*Step
+	for current := range phaseNone {
+		steps := slices.DeleteFunc(slices.Clone(plan.Steps), func(s *Step) bool { return s.phase() != current })
+		steps = append(steps, plan.interimSteps(current)...)
+		if current == phaseAfterWorkloads {
+			steps = slices.Concat(postponed, steps)
+		}
+		left, err := c.applyPhase(ctx, steps, current == phaseConfiguration || current == phaseLimits, report)
+		if err != nil {
+			return fmt.Errorf("the restore was interrupted: run the command again to complete it: %w", err)
+		}
+		postponed = append(postponed, left...)
+		failures := len(slices.DeleteFunc(slices.Clone(steps), func(s *Step) bool { return s.Done })) - len(left)
+		if failures > 0 && (current <= phaseData || current == phaseLimits) {
+			return errors.New("no workload was restored, because objects that workloads depend on failed: fix the cause or use --exclude, and run the command again")
+		}
+		failed += failures
+		if slices.ContainsFunc(plan.Steps, func(s *Step) bool { return s.writes() && s.phase() > current }) {
+			if err := c.awaitQuotas(ctx, steps); err != nil {
+				return err
+			}
+		}
+		if current == phaseWebhooks {
+			if err := c.awaitWebhooks(ctx, plan); err != nil {
+				return fmt.Errorf("the restore was interrupted: run the command again to complete it: %w", err)
+			}
+		}
+	}
+	if failed > 0 {
+		return fmt.Errorf("%d of the objects could not be restored: fix the cause or use --exclude, and run the command again", failed)
 	}
 	return nil
 }
@@ -128,6 +133,9 @@ func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, mayPostpone boo
 			}
 			retrying, reported := isTemporary(err) && time.Since(firstFailure) < c.RetryFor, step.Error != ""
 			step.Done, step.Error = err == nil, step.describe(err)
+			if step.Done && step.rejection != "" {
+				step.Warning = removeClause(step.Warning, step.rejection)
+			}
 			if retrying {
 				postpone = postpone && isWebhookDown(err, step.saved.GetNamespace())
 				again = append(again, step)
@@ -164,8 +172,10 @@ func isTemporary(err error) bool {
 	isQuotaError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), "quota")
 	// Admission reads the labels of a Namespace from a cache, which lags behind the start of an import.
 	isHoldError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), holdPolicyName)
+	// An admission policy reads its parameters from a cache too.
+	isParameterError := err != nil && strings.Contains(err.Error(), "no params found for policy binding")
 	var status apierrors.APIStatus
-	return errors.As(err, &transport) || isConcurrentWrite(err) ||
+	return errors.As(err, &transport) || isConcurrentWrite(err) || isParameterError ||
 		apierrors.IsTooManyRequests(err) || isQuotaError || isHoldError || errors.As(err, &status) && status.Status().Code >= 500
 }
 
@@ -206,8 +216,17 @@ func (c *Cluster) writeWithWarnings(ctx context.Context, step *Step, dryRun ...s
 }
 
 // write executes one step. It reads the object first, so it can be repeated after a request with an unknown outcome.
-// dryRun must not be set for the creation of a PVC or a Service.
 func (c *Cluster) write(ctx context.Context, step *Step, dryRun ...string) error {
+	for {
+		err := c.createOrUpdate(ctx, step, dryRun)
+		// In a dry run, the ports that an earlier step releases for a new Service are still taken.
+		if step.Kind != kindService || len(dryRun) > 0 && step.Action == Create || !step.giveUpRejectedAddresses(err) {
+			return err
+		}
+	}
+}
+
+func (c *Cluster) createOrUpdate(ctx context.Context, step *Step, dryRun []string) error {
 	client, err := c.resource(step.saved.GroupVersionKind(), step.saved.GetNamespace())
 	if err != nil {
 		return err
@@ -219,16 +238,9 @@ func (c *Cluster) write(ctx context.Context, step *Step, dryRun ...string) error
 	}
 	live, err := client.Get(ctx, step.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) && step.Action == Create {
-		if step.volume != nil {
-			if err := c.reserveVolume(ctx, step.volume, step.toCreate); err != nil {
-				return err
-			}
-		}
-		for {
-			_, err := client.Create(ctx, step.toCreate, metav1.CreateOptions{FieldManager: fieldManager, DryRun: dryRun})
-			if step.Kind != kindService || !step.dropUnavailableAddresses(rejectedServiceFields(err)) {
-				return err
-			}
+		live, err = c.create(ctx, client, step, dryRun)
+		if err != nil || len(dryRun) > 0 || step.Kind != kindService || !isIncompleteService(step.saved, live) {
+			return err
 		}
 	}
 	if err != nil {
@@ -240,13 +252,52 @@ func (c *Cluster) write(ctx context.Context, step *Step, dryRun ...string) error
 		return errChangedMeanwhile
 	case restoreToken(step.toCreate) != "" && restoreToken(live) != restoreToken(step.toCreate): // A StatefulSet was faster.
 		return errChangedMeanwhile
-	case len(changedFields(update, live)) == 0, step.Action == Create && isUnfinished(live):
+	case len(changedFields(update, live)) == 0:
+		return nil
+	case step.isInterimState(live):
+	case step.Action == Create && isUnfinished(live):
 		return nil
 	case step.Action == Create && step.Ref != (Ref{kindAccount, "default"}): // A controller creates that one with the namespace.
 		return errChangedMeanwhile
 	case step.Action == Revert && (live.GetUID() != step.live.GetUID() || len(changedFields(step.live, live)) > 0):
 		return errChangedMeanwhile
 	}
-	_, err = client.Update(ctx, update, metav1.UpdateOptions{FieldManager: fieldManager, DryRun: dryRun})
-	return err
+	result, err := client.Update(ctx, update, metav1.UpdateOptions{FieldManager: fieldManager, DryRun: dryRun})
+	if err != nil {
+		return err
+	}
+	step.noteChangesByAPI(update, result)
+	return nil
+}
+
+func (c *Cluster) create(ctx context.Context, client dynamic.ResourceInterface, step *Step, dryRun []string) (*object, error) {
+	if step.volume != nil && len(dryRun) == 0 {
+		if err := c.reserveVolume(ctx, step.volume, step.toCreate); err != nil {
+			return nil, err
+		}
+	}
+	content := step.toCreate
+	if step.Kind == kindService {
+		content = initialService(content)
+	}
+	result, err := client.Create(ctx, content, metav1.CreateOptions{FieldManager: fieldManager, DryRun: dryRun})
+	if err != nil {
+		return nil, err
+	}
+	step.noteChangesByAPI(content, result)
+	return result, nil
+}
+
+// noteChangesByAPI names the fields in which defaults and admission have made the stored object differ from the one sent.
+func (s *Step) noteChangesByAPI(sent, stored *object) {
+	if s.changesByAPI != "" { // The dry run may have seen other admission settings.
+		s.Note, s.changesByAPI = removeClause(s.Note, s.changesByAPI), ""
+	}
+	changes := slices.DeleteFunc(changedFields(sent, stored), func(f FieldChange) bool {
+		return strings.HasSuffix(f.Path, ".nodePort") && s.allocation > allocatesNothing // The step warns of a new port.
+	})
+	if len(changes) > 0 {
+		s.changesByAPI = "the API changes " + listPaths(changes)
+		s.note("%s", s.changesByAPI)
+	}
 }

@@ -105,7 +105,7 @@ func TestPreflight_SuggestsNoDeletionThatLosesVolumes(t *testing.T) {
 		}
 		mapper.Add(saved.GroupVersionKind(), scope)
 		step := &Step{Ref: refOf(saved), Action: Revert, saved: saved, live: live}
-		(&Cluster{Client: api, Mapper: mapper}).Preflight(t.Context(), &Plan{Steps: []*Step{step}})
+		must(t, (&Cluster{Client: api, Mapper: mapper}).dryRun(t.Context(), &Plan{Steps: []*Step{step}}, Revert))
 		if step.Action != Keep || strings.Contains(step.Warning, "delete it and") != wantDeletion {
 			t.Errorf("%s: got %s with warning %q, want keep, and the advice to delete it: %t", step.Ref, step.Action, step.Warning, wantDeletion)
 		}
@@ -194,7 +194,7 @@ func TestApply_ReportsTheWarningsOfTheAPI(t *testing.T) {
 	cluster.Mapper = testrestmapper.TestOnlyStaticRESTMapper(scheme.Scheme)
 	saved := stateOf(t, shop, statefulSet, source("v1 Secret", "login", ""))
 	preview, plan := planFor(t, saved, stateOf(t, shop)), planFor(t, saved, stateOf(t, shop))
-	cluster.Preflight(t.Context(), preview)
+	must(t, cluster.Preflight(t.Context(), preview))
 	wantStep(t, preview, "create db", "would violate PodSecurity")
 	if err := cluster.Apply(t.Context(), plan, func(*Step, bool) {}); err != nil || created.Load() != 2 {
 		t.Fatalf("got %v and %d creations, want 2", err, created.Load())

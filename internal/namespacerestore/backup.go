@@ -60,16 +60,29 @@ func (p *Plan) UseBackup(set sitebackup.Set, saved, live *State, options Options
 	return targets, nil
 }
 
-// WarnAboutMissingVolumes checks the existing PVCs that UseBackup has left unfilled. A restore of the cluster can bring
-// back a PV whose volume was deleted.
-func (p *Plan) WarnAboutMissingVolumes(live *State, isMissing func(*corev1.PersistentVolume) bool) {
+// WarnAboutMissingVolumes checks the PVCs that UseBackup has left unfilled because they have a volume. check returns nil
+// only if it has no doubt that the volume exists. Its error says what is wrong, and what to do if the data is not lost.
+func (p *Plan) WarnAboutMissingVolumes(live *State, check func(*corev1.PersistentVolume) error) {
 	for _, step := range p.Steps {
-		if step.live == nil || !strings.Contains(step.Note, keepsData) {
+		if !strings.Contains(step.Note, keepsData) || step.live == nil && step.volume == nil {
 			continue
 		}
-		if pv := live.volumes[volumeName(step.live)]; pv != nil && isMissing(pv) {
+		pv := step.volume
+		if step.live != nil {
+			pv = live.volumes[volumeName(step.live)]
+		}
+		switch {
+		case pv != nil:
+			if err := check(pv); err != nil {
+				step.Note = ""
+				step.warn("%v; if the data is lost, delete the PVC, its pods and PersistentVolume %s, and repeat the restore", err, pv.Name)
+			}
+		case volumeName(step.live) == "":
 			step.Note = ""
-			step.warn("its volume is missing from its node: mount the disk that holds it; if the data is lost, delete the PVC, its pods and PersistentVolume %s, and repeat the restore", pv.Name)
+			step.warn("it has no volume, and is not filled from the backup: delete the PVC and its pods, and repeat the restore")
+		default:
+			step.Note = ""
+			step.warn("its PersistentVolume %s is missing: if the data is lost, delete the PVC and its pods, and repeat the restore", volumeName(step.live))
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package namespacerestore
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -64,7 +65,12 @@ func TestUseBackup_WarnsAboutMissingVolume(t *testing.T) {
 		if _, err := plan.UseBackup(set, state, state, Options{}); err != nil {
 			t.Fatal(err)
 		}
-		plan.WarnAboutMissingVolumes(state, func(*corev1.PersistentVolume) bool { return missing })
+		plan.WarnAboutMissingVolumes(state, func(*corev1.PersistentVolume) error {
+			if missing {
+				return errors.New("its node is gone")
+			}
+			return nil
+		})
 		if step := plan.Steps[0]; strings.Contains(step.Warning, "delete the PVC") != missing || (step.Note == "") != missing {
 			t.Errorf("missing=%v: got warning %q and note %q", missing, step.Warning, step.Note)
 		}

@@ -29,6 +29,10 @@ type Cluster struct {
 	Mapper meta.RESTMapper
 	// RetryFor is how long each phase repeats requests that fail temporarily, as they do while a webhook starts.
 	RetryFor time.Duration
+	// Admission, if set, lets Preflight predict what LimitRanges and ResourceQuotas do.
+	Admission Admission
+	// ShowProgress, if set, gets a line of text at intervals during long work that ends no step.
+	ShowProgress func(line string)
 }
 
 // Connect discovers the cluster's resources. An aggregated API that is down is left out.
@@ -100,7 +104,7 @@ func (c *Cluster) Read(ctx context.Context, saved *State) (*State, error) {
 			live.objects[ref] = all[ref]
 		}
 	}
-	named := saved.volumeNames()
+	named := append(saved.volumeNames(), live.volumeNames()...)
 	err := forEachObject(ctx, c.Client.Resource(volumeResource), func(o *object) (err error) {
 		if text(o, "spec", "claimRef", "namespace") == saved.namespace || slices.Contains(named, o.GetName()) {
 			live.volumes[o.GetName()], err = asVolume(o)
@@ -112,6 +116,11 @@ func (c *Cluster) Read(ctx context.Context, saved *State) (*State, error) {
 	}
 	if err := c.readAddressHolders(ctx, saved, live); err != nil {
 		return nil, err
+	}
+	if len(saved.ofKind(kindService)) > 0 {
+		if live.serviceRanges, err = c.readServiceRanges(ctx); err != nil {
+			return nil, err
+		}
 	}
 	live.poolRanges, err = c.readPoolRanges(ctx)
 	return live, err

@@ -35,7 +35,6 @@ var builtinKinds = map[string]kindRule{
 	kindConfigMap:                           restoreIn(phaseConfiguration, checkConfigMap),
 	kindService:                             restoreIn(phaseConfiguration, checkExternalIPs, checkClusterIPsAndNodePorts, checkLoadBalancerAddresses),
 	kindAutoscaler:                          restoreIn(phaseConfiguration, checkAutoscaler),
-	kindLimitRange:                          restoreIn(phaseConfiguration, checkLimitRange),
 	kindRevision:                            restoreIn(phaseConfiguration, checkAdoptedByOthers),
 	"Endpoints":                             restoreIn(phaseConfiguration, checkEndpoints),
 	"EndpointSlice.discovery.k8s.io":        restoreIn(phaseConfiguration, checkEndpoints),
@@ -51,17 +50,19 @@ var builtinKinds = map[string]kindRule{
 	kindPodGroup:                            restoreIn(phaseConfiguration),
 	kindCompositePodGroup:                   restoreIn(phaseConfiguration),
 
-	kindPod:                   restoreIn(phaseWorkloads, checkPod, checkAdoptedByOthers),
-	kindJob:                   restoreIn(phaseWorkloads, checkJob, checkAdoptsOthers),
-	"CronJob.batch":           restoreIn(phaseWorkloads, checkJobHistory, checkMissedRuns),
-	kindDaemonSet:             restoreIn(phaseWorkloads, checkAdoptsOthers),
-	kindDeployment:            restoreIn(phaseWorkloads, checkAdoptsOthers, checkPaused),
-	kindReplicaSet:            restoreIn(phaseWorkloads, checkAdoptedByOthers, checkAdoptsOthers),
-	kindReplicationController: restoreIn(phaseWorkloads, checkAdoptsOthers),
-	kindStatefulSet:           restoreIn(phaseWorkloads, checkScaleDown, checkRetentionPolicy, checkAdoptsOthers, checkSkippedClaims),
+	kindLimitRange: restoreIn(phaseLimits, checkLimitRange),
+	kindQuota:      restoreIn(phaseLimits, checkQuota),
+
+	kindPod:                   restoreIn(phaseWorkloads, checkPod, checkAdoptedByOthers, checkPodAccount),
+	kindJob:                   restoreIn(phaseWorkloads, checkJob, checkAdoptsOthers, checkPodAccount),
+	kindCronJob:               restoreIn(phaseWorkloads, checkJobHistory, checkMissedRuns, checkPodAccount),
+	kindDaemonSet:             restoreIn(phaseWorkloads, checkAdoptsOthers, checkPodAccount),
+	kindDeployment:            restoreIn(phaseWorkloads, checkAdoptsOthers, checkPaused, checkPodAccount),
+	kindReplicaSet:            restoreIn(phaseWorkloads, checkAdoptedByOthers, checkAdoptsOthers, checkPodAccount),
+	kindReplicationController: restoreIn(phaseWorkloads, checkAdoptsOthers, checkPodAccount),
+	kindStatefulSet:           restoreIn(phaseWorkloads, checkScaleDown, checkRetentionPolicy, checkAdoptsOthers, checkSkippedClaims, checkPodAccount),
 
 	"Ingress.networking.k8s.io": restoreIn(phaseAfterWorkloads, checkIngress),
-	kindQuota:                   restoreIn(phaseQuotas, checkQuota),
 }
 
 func ruleFor(o *object) kindRule {
@@ -75,6 +76,8 @@ func ruleFor(o *object) kindRule {
 	case strings.HasSuffix(kind, ".security.istio.io"), strings.HasSuffix(kind, ".policy.linkerd.io"):
 		// A service mesh validates its policies with a webhook that may be among the workloads, so they cannot be in phaseData.
 		return restoreIn(phaseConfiguration, checkNetworkPolicy)
+	case kind == "Policy.kyverno.io", strings.HasSuffix(kind, ".policies.kyverno.io"), strings.HasSuffix(kind, ".policies.kubewarden.io"):
+		return restoreIn(phaseLimits, checkCustomResource) // They are admission policies.
 	}
 	return restoreIn(phaseAfterWorkloads, checkCustomResource)
 }

@@ -46,7 +46,7 @@ func checkQuota(p *planner, s *Step) {
 
 // warnOfNewerLimits marks the limits that stay different from the snapshot. The API accepts a workload whose pods they reject.
 func warnOfNewerLimits(steps []*Step) {
-	if !slices.ContainsFunc(steps, func(s *Step) bool { return s.phase() == phaseWorkloads }) {
+	if !slices.ContainsFunc(steps, (*Step).writesWorkload) {
 		return
 	}
 	for _, s := range steps {

@@ -118,8 +118,8 @@ func forUpdate(saved, live *object) *object {
 	switch kind := refOf(saved).Kind; {
 	case kind == kindNamespace, kind == kindClaim: // A volume cannot shrink or be exchanged.
 		copyField(o, live, "spec")
-	case kind == kindService && len(allocationsOf(live)) == 0: // It gets its old load balancer address back.
-		copyField(o, saved, "metadata", "annotations", pool.GivenKey)
+	case kind == kindService:
+		requestOldAddresses(o, saved, live)
 	case isAccountToken(saved):
 		copyField(o, live, "data")
 	}

@@ -3,6 +3,7 @@ package namespacerestore
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -31,6 +32,7 @@ const (
 	kindQuota       = "ResourceQuota"
 	kindAutoscaler  = "HorizontalPodAutoscaler.autoscaling"
 	kindBudget      = "PodDisruptionBudget.policy"
+	kindCronJob     = "CronJob.batch"
 	kindDaemonSet   = "DaemonSet.apps"
 	kindDeployment  = "Deployment.apps"
 	kindReplicaSet  = "ReplicaSet.apps"
@@ -82,6 +84,8 @@ type State struct {
 	unreadable map[Ref]string
 	// poolRanges has the addresses of the AddressPools. Only the live state has them.
 	poolRanges []pool.Range
+	// serviceRanges has the ranges of the ServiceCIDRs. Only the live state has them.
+	serviceRanges []netip.Prefix
 	// addressHolders has the Services of all namespaces by their IP addresses and node ports. Only the live state has them.
 	addressHolders map[string][]*object
 }
@@ -115,8 +119,15 @@ func isLeaderLock(o *object) bool {
 
 func (s *State) isGenerated(ref Ref, o *object) bool {
 	owner := metav1.GetControllerOfNoCopy(o)
-	if slices.Contains(transientKinds, ref.Kind) || owner != nil && owner.APIVersion == "v1" && owner.Kind == kindPod {
+	if slices.Contains(transientKinds, ref.Kind) {
 		return true
+	}
+	if owner != nil && owner.APIVersion == "v1" && owner.Kind == kindPod {
+		// Nothing creates the ConfigMaps and Services again that belong to a pod without a controller, as Spark's do.
+		pod := s.objects[Ref{kindPod, owner.Name}]
+		if ref.Kind == kindClaim || ref.Kind == "ResourceClaim.resource.k8s.io" || pod == nil || metav1.GetControllerOfNoCopy(pod) != nil {
+			return true
+		}
 	}
 	isAPIService := s.namespace == metav1.NamespaceDefault && ref.Name == "kubernetes"
 	switch ref.Kind {

@@ -66,3 +66,43 @@ func (c *Cluster) currentOwners(ctx context.Context, saved *object) ([]metav1.Ow
 	}
 	return owners, nil
 }
+
+// noteLostOwners names the owners that an object to create may not get back.
+func (p *Plan) noteLostOwners() {
+	for _, s := range p.Steps {
+		if s.Action != Create {
+			continue
+		}
+		for _, owner := range ownerRefs(s.saved) {
+			isSaved := slices.ContainsFunc(p.planner.saved.ofKind(owner.Kind), func(o *object) bool { return o.GetName() == owner.Name })
+			if result := p.planner.result(owner); isSaved && (result == nil || hasFinished(result)) {
+				s.note("it may lose its owner %s, which has finished or is not restored", owner)
+			}
+		}
+	}
+}
+
+// noteChangedOwners names the existing objects whose owners differ from the snapshot. They stay as they are, because
+// removing an owner is the usual way to keep an object from being deleted with it.
+func (p *Plan) noteChangedOwners() {
+	for _, ref := range p.planner.saved.sortedRefs() {
+		saved, live := p.planner.saved.objects[ref], p.planner.live.objects[ref]
+		if live == nil || isUnfinished(live) || !p.planner.options.selects(ref) || slices.Equal(ownerRefs(saved), ownerRefs(live)) {
+			continue
+		}
+		s := p.planner.steps[ref]
+		if s == nil {
+			s = &Step{Ref: ref, Action: Keep, saved: saved, live: live}
+			p.Steps = append(p.Steps, s)
+		}
+		s.note("its owners have changed since the snapshot, and are not reverted")
+	}
+}
+
+func ownerRefs(o *object) (refs []Ref) {
+	for _, owner := range o.GetOwnerReferences() {
+		refs = append(refs, Ref{schema.FromAPIVersionAndKind(owner.APIVersion, owner.Kind).GroupKind().String(), owner.Name})
+	}
+	slices.SortFunc(refs, Ref.compare)
+	return refs
+}

@@ -13,23 +13,36 @@ const (
 	// without isolation.
 	phaseData
 	phaseConfiguration
+	// phaseBeforePods lowers the Pod Security level for saved pods that were admitted before it was set.
+	phaseBeforePods
+	// phasePods has the pods without a controller. They precede the limits, which could reject or change them.
+	phasePods
+	// phaseLimits has what restricts the objects that controllers create. It must be in effect before workloads start.
+	phaseLimits
+	// phaseWebhooks has the workloads that serve a webhook which the other workloads have to pass.
+	phaseWebhooks
 	phaseWorkloads
 	// phaseAfterWorkloads has Ingresses and custom resources, whose webhooks often run in their own namespace.
 	phaseAfterWorkloads
-	// phaseQuotas is last, because a new ResourceQuota rejects objects until its usage has been computed.
-	phaseQuotas
+	// phaseFinalLimits has the limits that would have rejected a saved object of the phases since phaseLimits.
+	phaseFinalLimits
 	phaseNone
 )
 
 func (s *Step) phase() phase {
-	if !s.writes() {
+	switch {
+	case !s.writes():
 		return phaseNone
-	}
-	if s.Action == Revert && (s.Kind == kindQuota || s.Kind == kindLimitRange) { // The current limits may reject the rest.
-		return phaseNamespace
+	case s.movedTo != nil:
+		return *s.movedTo
+	case s.Kind == kindPod:
+		return phasePods
 	}
 	return ruleFor(s.saved).phase
 }
+
+// writesWorkload reports whether the step writes a pod, or an object whose controller creates pods.
+func (s *Step) writesWorkload() bool { return s.writes() && ruleFor(s.saved).phase == phaseWorkloads }
 
 // allocation orders the steps of a phase, so that no allocator gives away what a later step needs back.
 type allocation int
@@ -45,7 +58,19 @@ const (
 )
 
 func compareSteps(a, b *Step) int {
-	return cmp.Or(cmp.Compare(a.phase(), b.phase()), cmp.Compare(a.allocation, b.allocation))
+	return cmp.Or(cmp.Compare(a.phase(), b.phase()), cmp.Compare(a.allocation, b.allocation), cmp.Compare(a.quotaRank(), b.quotaRank()))
+}
+
+// quotaRank puts ReplicaSets and Jobs first, because those of Deployments and CronJobs could use up their quota. It puts
+// quotas last.
+func (s *Step) quotaRank() int {
+	switch {
+	case s.writes() && (s.Kind == kindReplicaSet || s.Kind == kindJob):
+		return -1
+	case s.writes() && s.Kind == kindQuota:
+		return 1
+	}
+	return 0
 }
 
 // mustFollow reports whether the step could take an address or a volume that another step needs back.

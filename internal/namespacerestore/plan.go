@@ -19,6 +19,9 @@ type Plan struct {
 	records map[recordType][]*object
 	// restoresStatus is set by an import, whose saved status is recent.
 	restoresStatus bool
+	// planner has the states from which NewPlan made the plan.
+	planner    *planner
+	exemptions []*webhookExemption
 }
 
 // Warnings returns the number of steps with a warning.
@@ -41,6 +44,10 @@ type Options struct {
 	Exclude []string
 	// Include has such patterns too. If there are any, other objects are left out, except a deleted Namespace.
 	Include []string
+}
+
+func (o Options) selects(ref Ref) bool {
+	return isIncluded(o.Include, ref) && !slices.ContainsFunc(o.Exclude, ref.matches)
 }
 
 func isIncluded(patterns []string, ref Ref) bool {
@@ -94,14 +101,14 @@ func NewPlan(saved, live *State, options Options) (*Plan, error) {
 		plan.Steps = append(plan.Steps, step)
 	}
 	plan.keepImportProgress(live)
-	checkEffects(saved, live, plan.Steps, options)
+	plan.planner = checkEffects(saved, live, plan.Steps, options)
 	plan.planImportState(saved, live, options)
 	written := map[Ref]bool{}
 	for _, step := range plan.Steps {
 		written[step.Ref] = step.writes()
 	}
 	for _, ref := range saved.sortedRefs() {
-		if o := live.objects[ref]; o != nil && isUnfinished(o) && !written[ref] && isIncluded(options.Include, ref) && !slices.ContainsFunc(options.Exclude, ref.matches) {
+		if o := live.objects[ref]; o != nil && isUnfinished(o) && !written[ref] && options.selects(ref) {
 			plan.unfinished = append(plan.unfinished, saved.objects[ref])
 		}
 	}
@@ -145,14 +152,15 @@ func (s *Step) planReversion(live *State, options Options) {
 		s.Warning = live.describeReplacedVolume(s.Name, was)
 		return
 	}
-	autoscaled := live.isAutoscaled(s.live)
+	saved, autoscaled := s.saved, live.isAutoscaled(s.live)
 	if autoscaled {
 		s.saved = s.saved.DeepCopy()
 		copyField(s.saved, s.live, "spec", "replicas")
 	}
-	fields := changedFields(forUpdate(s.saved, s.live), s.live)
+	update := forUpdate(s.saved, s.live)
+	fields, kept := changedFields(update, s.live), changedFields(saved, update)
 	switch {
-	case options.OnlyDeleted:
+	case options.OnlyDeleted && !mayBeInterimState(s.live):
 		s.Note = "it has changed, and only deleted objects are restored"
 	case s.Kind == kindPod, s.Kind == kindJob:
 		s.Note = "existing pods and Jobs are not changed"
@@ -161,7 +169,9 @@ func (s *Step) planReversion(live *State, options Options) {
 	case len(fields) == 0:
 		s.Note = "its changes cannot be reverted"
 	default:
-		s.Action, s.Fields = Revert, fields
+		if s.Action, s.Fields = Revert, fields; len(kept) > 0 {
+			s.Note = "it keeps its current " + listPaths(kept)
+		}
 	}
 }
 

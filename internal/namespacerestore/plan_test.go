@@ -131,13 +131,13 @@ func TestNewPlan_RefusesWhatItCannotComplete(t *testing.T) {
 	}
 }
 
-func TestNewPlan_RevertsAQuotaFirstAndSkipsUnlistableKinds(t *testing.T) {
+func TestNewPlan_PutsAQuotaBeforeWorkloadsAndSkipsUnlistableKinds(t *testing.T) {
 	quota := func(limit string) string {
 		return `{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {persistentvolumeclaims: "` + limit + `"}}}`
 	}
 	live := stateOf(t, shop, quota("0"))
 	live.unreadable[Ref{Kind: "Widget.example.com"}] = "the webhook is down"
-	plan, err := NewPlan(stateOf(t, shop, boundClaim, quota("1"), `{apiVersion: example.com/v1, kind: Widget, metadata: {name: w}}`), live, Options{})
+	plan, err := NewPlan(stateOf(t, shop, boundClaim, statefulSet, quota("1"), `{apiVersion: example.com/v1, kind: Widget, metadata: {name: w}}`), live, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,7 +145,7 @@ func TestNewPlan_RevertsAQuotaFirstAndSkipsUnlistableKinds(t *testing.T) {
 	for _, step := range plan.Steps {
 		got = append(got, string(step.Action)+" "+step.Name)
 	}
-	if want := []string{"revert q", "create data", "skip w"}; !slices.Equal(got, want) {
+	if want := []string{"create data", "revert q", "create db", "skip w"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -1,19 +1,25 @@
 package namespacerestore
 
+import "slices"
+
 // planner gives checks the two states, and the steps of the other objects.
 type planner struct {
 	saved, live *State
+	options     Options
 	steps       map[Ref]*Step
 }
 
 // checkEffects runs the checks of all steps that write.
-func checkEffects(saved, live *State, steps []*Step, options Options) {
-	p := &planner{saved: saved, live: live, steps: map[Ref]*Step{}}
+func checkEffects(saved, live *State, steps []*Step, options Options) *planner {
+	p := &planner{saved: saved, live: live, options: options, steps: map[Ref]*Step{}}
 	for _, s := range steps {
 		p.steps[s.Ref] = s
 	}
 	p.keepHelmHistory(options)
-	for _, s := range steps {
+	// Reverted Services come first, because a new Service gets the node ports that they release.
+	isRevert := func(s *Step) bool { return s.Kind == kindService && s.Action == Revert }
+	isOther := func(s *Step) bool { return !isRevert(s) }
+	for _, s := range slices.Concat(slices.DeleteFunc(slices.Clone(steps), isOther), slices.DeleteFunc(slices.Clone(steps), isRevert)) {
 		if !s.writes() {
 			continue
 		}
@@ -25,6 +31,7 @@ func checkEffects(saved, live *State, steps []*Step, options Options) {
 	}
 	warnOfNewerLimits(steps)
 	noteApplications(steps)
+	return p
 }
 
 // result returns an object as it will be after the restore, or nil.

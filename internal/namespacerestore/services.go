@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -52,7 +51,7 @@ func addressesOf(service *object) []string {
 }
 
 func clusterIPs(service *object) []string {
-	return slices.DeleteFunc(texts(service, "spec", "clusterIPs"), func(ip string) bool { return ip == corev1.ClusterIPNone })
+	return slices.DeleteFunc(texts(service, "spec", "clusterIPs"), func(ip string) bool { return ip == corev1.ClusterIPNone || ip == newAddress })
 }
 
 func nodePorts(service *object) (ports []string) {
@@ -74,7 +73,12 @@ func (p *planner) otherHolders(s *Step, address string) []*object {
 			return false
 		}
 		step := p.steps[refOf(holder)]
-		return step == s || step != nil && step.Action == Revert && slices.Contains(nodePorts(holder), address)
+		if step == s {
+			return true
+		}
+		// Only a new Service is written after the others have released their ports.
+		isReleasing := s.Action == Create && step != nil && step.Action == Revert && step.allocation == releasesPorts
+		return isReleasing && slices.Contains(nodePorts(holder), address) && !slices.Contains(nodePorts(step.content()), address)
 	})
 }
 
@@ -96,30 +100,6 @@ func checkExternalIPs(p *planner, s *Step) {
 	}
 }
 
-func checkClusterIPsAndNodePorts(p *planner, s *Step) {
-	if s.Action == Revert {
-		s.allocation = releasesPorts
-		if s.changes("spec", "type") && text(s.live, "spec", "type") == string(corev1.ServiceTypeExternalName) {
-			s.allocation = allocatesAtRandom
-		}
-		return
-	}
-	report := func(what string, addresses []string) {
-		for _, address := range addresses {
-			if len(p.otherHolders(s, address)) > 0 {
-				s.allocation = allocatesAtRandom
-				s.warnOfNewAddress(what, address)
-			}
-		}
-	}
-	report("cluster IP", clusterIPs(s.saved))
-	report("node port", nodePorts(s.saved))
-}
-
-func (s *Step) warnOfNewAddress(what, old string) {
-	s.warn("its %s %s is no longer available, so it gets a new one", what, old)
-}
-
 // checkEndpoints cancels endpoints that name a pod which no longer has their address. Any other pod may have it now.
 func checkEndpoints(p *planner, s *Step) {
 	endpoints := items(s.saved, "endpoints")
@@ -136,42 +116,4 @@ func checkEndpoints(p *planner, s *Step) {
 			return
 		}
 	}
-}
-
-// dropUnavailableAddresses removes the cluster IPs and node ports that the API has rejected from the Service to create,
-// so that new ones are allocated. It reports whether it has removed any.
-func (s *Step) dropUnavailableAddresses(rejectedFields []string) (dropped bool) {
-	drop := func(from map[string]any, what string, keys ...string) {
-		if old := from[keys[0]]; old != nil && old != corev1.ClusterIPNone {
-			deleteKeys(from, keys...)
-			s.warnOfNewAddress(what, fmt.Sprint(old))
-			dropped = true
-		}
-	}
-	spec := section(s.toCreate, "spec")
-	for _, path := range rejectedFields {
-		switch {
-		case strings.HasPrefix(path, "spec.clusterIP"):
-			drop(spec, "cluster IP", "clusterIP", "clusterIPs")
-		case path == healthCheckPortField:
-			drop(spec, "node port", "healthCheckNodePort")
-		}
-		for i, port := range items(s.toCreate, "spec", "ports") {
-			if path == fmt.Sprintf("spec.ports[%d].nodePort", i) {
-				drop(port, "node port", "nodePort")
-			}
-		}
-	}
-	return dropped
-}
-
-const healthCheckPortField = "spec.healthCheckNodePort"
-
-// rejectedServiceFields returns the fields that made the creation of a Service fail. Kubernetes reports a health check
-// node port that is in use as an internal error, which names no field.
-func rejectedServiceFields(err error) []string {
-	if err != nil && strings.Contains(err.Error(), "failed to allocate requested HealthCheck NodePort") {
-		return []string{healthCheckPortField}
-	}
-	return invalidFields(err)
 }

@@ -44,6 +44,23 @@ type Step struct {
 	// scaleTarget is the StatefulSet whose number of replicas makes it safe to write this autoscaler.
 	scaleTarget *object
 	allocation  allocation
+	// movedTo, if set, replaces the phase of the object's kind.
+	movedTo *phase
+	interim []interimWrite
+	// parent is set in the step for one of these interim writes.
+	parent *Step
+	// rejection is the clause of Warning about a failed dry run, and changesByAPI the clause of Note about the last write.
+	rejection, changesByAPI string
+	// passesSavedPodSecurity is set for a pod that the Namespace admits once that has been written.
+	passesSavedPodSecurity bool
+}
+
+// content returns the object that the step writes.
+func (s *Step) content() *object {
+	if s.Action == Create {
+		return s.toCreate
+	}
+	return forUpdate(s.saved, s.live)
 }
 
 func (s *Step) writes() bool { return s.Action == Create || s.Action == Revert || s.Action == Update }
@@ -55,6 +72,26 @@ func (s *Step) changes(path ...string) bool {
 
 func (s *Step) warn(format string, args ...any) {
 	s.Warning = appendClause(s.Warning, fmt.Sprintf(format, args...))
+}
+
+func (s *Step) note(format string, args ...any) {
+	s.Note = appendClause(s.Note, fmt.Sprintf(format, args...))
+}
+
+func removeClause(text, clause string) string {
+	return strings.TrimPrefix(strings.Replace("; "+text, "; "+clause, "", 1), "; ")
+}
+
+// listPaths names the first fields of a list.
+func listPaths(fields []FieldChange) string {
+	var paths []string
+	for _, f := range fields[:min(len(fields), maxPrintedFields)] {
+		paths = append(paths, f.Path)
+	}
+	if len(fields) > maxPrintedFields {
+		paths = append(paths, "and more")
+	}
+	return strings.Join(paths, ", ")
 }
 
 // appendClause adds a clause to a text that does not have it yet.

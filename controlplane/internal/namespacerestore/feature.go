@@ -1,4 +1,5 @@
-// Package namespacerestore shows in the status which imported namespaces have not been started.
+// Package namespacerestore has the parts of a namespace's restore and import that need the control plane's code: the
+// prediction of admission, and the warning about imported namespaces that have not been started.
 package namespacerestore
 
 import (
