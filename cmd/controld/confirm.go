@@ -42,11 +42,11 @@ func confirmAndEnroll(c *cobra.Command, run func(ctx context.Context, out io.Wri
 	}
 	plan := cli.Plan{
 		Preview:    func(out io.Writer) error { return runWithTimeout(out, false, true) },
-		Unattended: func() error { return cmp.Or(runWithTimeout(c.OutOrStdout(), false, false), cli.ErrDeclined) },
+		Unattended: func() error { return cmp.Or(runWithTimeout(cli.ProgressWriter(c), false, false), cli.ErrDeclined) },
 	}
 	if proceed, err := cli.Confirm(c, plan); !proceed {
 		return false, err
 	}
-	err = runWithTimeout(c.OutOrStdout(), true, false)
+	err = runWithTimeout(cli.ProgressWriter(c), true, false)
 	return err == nil, err
 }

@@ -205,17 +205,26 @@ func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl
 	return printJoinCommands(ctx, c, roles, peer.TokenRequest{TTL: ttl})
 }
 
+// createJoinTokens creates a token with the request's limits for each role. Only the last one has the command for apt.
+func createJoinTokens(ctx context.Context, roles []pki.Role, request peer.TokenRequest) (map[pki.Role]peer.TokenResponse, error) {
+	tokens := map[pki.Role]peer.TokenResponse{}
+	for i, r := range roles {
+		var err error
+		request.Role, request.SkipApt = r, i != len(roles)-1
+		if tokens[r], err = createToken(ctx, request); err != nil {
+			return nil, err
+		}
+	}
+	return tokens, nil
+}
+
 // printJoinCommands creates a token with the request's limits for each role, and prints the commands that use them.
 func printJoinCommands(ctx context.Context, c *cobra.Command, roles []pki.Role, request peer.TokenRequest) error {
 	out := c.OutOrStdout()
-	tokens := map[pki.Role]peer.TokenResponse{}
 	last := len(roles) - 1 // the node token, if one is asked for
-	for i, r := range roles {
-		var err error
-		request.Role, request.SkipApt = r, i != last
-		if tokens[r], err = createToken(ctx, request); err != nil {
-			return err
-		}
+	tokens, err := createJoinTokens(ctx, roles, request)
+	if err != nil {
+		return err
 	}
 	if cli.JSON(c) {
 		return cli.Print(c, tokens, nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -21,6 +22,29 @@ func revisionFlags(c *cobra.Command) *enroll.Revision {
 	c.Flags().Int64Var(&r.Bump, "bump-revision", defaultRevisionBump, "increase the store revision by this amount, so that clients never see it decrease")
 	c.Flags().BoolVar(&r.MarkCompacted, "mark-compacted", true, "mark earlier revisions as compacted, so that clients rebuild their caches")
 	return r
+}
+
+// clusterRestoreResult is the JSON output of a restore of the cluster or the site.
+type clusterRestoreResult struct {
+	// Source is the snapshot or the backup set.
+	Source string `json:"source"`
+	Alone  bool   `json:"alone,omitempty"`
+	// Tokens are created after a restore with the recovery key, whose other hosts may be new too.
+	Tokens map[pki.Role]peer.TokenResponse `json:"tokens,omitempty"`
+}
+
+// printClusterRestore ends the output of a restore that has succeeded.
+func printClusterRestore(ctx context.Context, c *cobra.Command, result clusterRestoreResult, withTokens bool) (err error) {
+	roles := []pki.Role{pki.RolePeer, pki.RoleNode}
+	if withTokens && !cli.JSON(c) {
+		return printJoinLines(ctx, c, roles, 0)
+	}
+	if withTokens {
+		if result.Tokens, err = createJoinTokens(ctx, roles, peer.TokenRequest{}); err != nil {
+			return err
+		}
+	}
+	return cli.Print(c, result, nil)
 }
 
 func restoreCommand(f *flags) *cobra.Command {
@@ -83,21 +107,21 @@ func restoreCommand(f *flags) *cobra.Command {
 					Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, DiscardUnreadableSecrets: discardSecrets,
 				})
 			})
-			if !restored || alone {
+			if !restored {
 				return err
+			}
+			if alone {
+				return printClusterRestore(c.Context(), c, clusterRestoreResult{Source: args[0], Alone: true}, false)
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
-			if err := cancelRestoredUpgrade(ctx, admin, c.OutOrStdout()); err != nil {
+			if err := cancelRestoredUpgrade(ctx, admin, cli.ProgressWriter(c)); err != nil {
 				c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
 			}
 			if cfg.HasBackupDestination() {
 				c.PrintErrln("warning: backups are stopped until you run `controld backup init --recovery-key FILE --take-over`")
 			}
-			if key == "" {
-				return nil
-			}
-			return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, 0)
+			return printClusterRestore(ctx, c, clusterRestoreResult{Source: args[0]}, key != "")
 		},
 	})
 	rev = revisionFlags(c)

@@ -12,6 +12,8 @@ func TestRestore_RejectsAmbiguousFlags(t *testing.T) {
 		"--namespace=a,b":          "not a valid namespace name",
 		"--include=secret":         "needs --namespace",
 		"-n shop --include=":       "--include is empty",
+		"-o json --exclude=secret": "--exclude needs --namespace",
+		"-o yaml":                  "is not known",
 		"--only-deleted":           "needs --namespace",
 		"--exclude=secret":         "needs --namespace",
 		"--namespace=shop --alone": "only to a restore of the whole cluster",
