@@ -100,7 +100,9 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 			"other values than its volumes expect, and runs its Jobs again. Pods that are newer than the snapshot stop all at once.\n")
 		return keepAdminRevocation(o.Config.StateDir, s, printf)
 	}
+	tags, tagsErr := restorestate.ReadImageTags(s)
 	kept, err := restorestate.CarryForward(ctx, s, replaced, snapshotRevision, keys.Keyring)
+	revertedTags, collectedTags, revertErr := tags.Restore(s, replaced)
 	generated, rolledBack, generatedErr := restorestate.KeepGeneratedValues(ctx, s, replaced, keys.Keyring)
 	reapplied, reappliedErr := restorestate.FindReappliedApplications(ctx, s, replaced, keys.Keyring)
 	printList := func(title string, items []string) {
@@ -109,10 +111,12 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 		}
 	}
 	printList("These have changed since the snapshot, and are not rolled back", kept)
+	printList("These image tags return to their content in the snapshot. To get the newer content, add or push it again", revertedTags)
+	printList("warning: these image tags keep their newer content, because the supply no longer has the earlier one. Add that again", collectedTags)
 	printList("These generated passwords and keys are newer than the snapshot, and are kept", generated)
 	printList("These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
 	printList("These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
 		"the current volumes. To keep that version, install it, or remove a newer application, on each peer\n"+
 		"that has it", reapplied)
-	return errors.Join(err, generatedErr, reappliedErr)
+	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr)
 }

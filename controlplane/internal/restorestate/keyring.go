@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -119,7 +120,7 @@ func (k Keyring) put(ctx context.Context, s *store.Store, kv *mvccpb.KeyValue, p
 }
 
 // MakeReadable ensures that the restored cluster can read every value in s. It rewrites the values that the active
-// configuration cannot read. It deletes those that no key decrypts, and returns their store keys.
+// configuration cannot read. It deletes those that no key decrypts, and returns the store keys of those that matter.
 func (k Keyring) MakeReadable(ctx context.Context, s *store.Store) (rewritten int, deleted []string, err error) {
 	check := func(kv *mvccpb.KeyValue) error {
 		if !isEncrypted(kv) && len(k.Active.transformers) == 0 {
@@ -144,6 +145,10 @@ func (k Keyring) MakeReadable(ctx context.Context, s *store.Store) (rewritten in
 	err = errors.Join(forEachKey(s, "/registry/", check), forEachKey(s, "/tripod/", check), ctx.Err())
 	if err == nil && rewritten+len(deleted) > 0 {
 		err = s.Rebase(0, true) // The history is not readable.
+	}
+	// A key rotation by a release without Ceph skips the record that a disconnect leaves.
+	if i := slices.Index(deleted, cephConnectionKey); i >= 0 && !k.mayHaveCephVolumes(ctx, s) {
+		deleted = slices.Delete(deleted, i, i+1)
 	}
 	return rewritten, deleted, err
 }

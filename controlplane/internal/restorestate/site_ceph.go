@@ -5,8 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/store"
 )
 
 const cephConnectionKey = "/tripod/ceph/connection"
@@ -36,4 +40,18 @@ func (a *siteAmender) forgetOwnCeph(ctx context.Context, keys Keyring) error {
 // isLost reports whether a driver's volumes were on the old hosts.
 func (a *siteAmender) isLost(driver string) bool {
 	return driver == disks.Driver || driver == cephapi.Driver && a.volumes.CephIsLost
+}
+
+// mayHaveCephVolumes is false only if every PersistentVolume can be read, and none is on Ceph.
+func (k Keyring) mayHaveCephVolumes(ctx context.Context, s *store.Store) (found bool) {
+	codec := &storageCodec{transformers: k.Active.transformers}
+	err := forEachKey(s, volumePrefix, func(kv *mvccpb.KeyValue) error {
+		pv := &corev1.PersistentVolume{}
+		if err := codec.decode(ctx, volumeResource, kv, pv); err != nil {
+			return err
+		}
+		found = found || pv.Spec.CSI != nil && pv.Spec.CSI.Driver == cephapi.Driver
+		return nil
+	})
+	return found || err != nil
 }

@@ -35,3 +35,19 @@ func TestReplaceHosts_ForgetsOnlyCephOnTheOldHosts(t *testing.T) {
 		}
 	}
 }
+
+func TestMakeReadable_UnreadableCephRecordMattersOnlyForVolumesOnCeph(t *testing.T) {
+	record, err := seal.NewSecretKey(time.Now().Add(-time.Hour)).Encrypt(cephConnectionKey, []byte(`{"format":1,"disconnected":true}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for driver, want := range map[string]int{cephapi.Driver: 1, "example.com/other": 0} {
+		pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}
+		pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: driver}
+		s := newStoreWithValues(t, map[string][]byte{cephConnectionKey: record, volumePrefix + pv.Name: encodeObject(t, pv)})
+		_, lost, err := Keyring{Cluster: seal.SecretKeys{seal.NewSecretKey(time.Now())}}.MakeReadable(t.Context(), s)
+		if err != nil || len(lost) != want || hasKey(s, cephConnectionKey) {
+			t.Errorf("%s: got the lost keys %q, %v, want %d, and the record deleted", driver, lost, err, want)
+		}
+	}
+}
