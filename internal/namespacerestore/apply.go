@@ -174,8 +174,10 @@ func isTemporary(err error) bool {
 	isHoldError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), holdPolicyName)
 	// An admission policy reads its parameters from a cache too.
 	isParameterError := err != nil && strings.Contains(err.Error(), "no params found for policy binding")
+	// A Service is reported as invalid if the creation of its IPAddress fails.
+	isAllocatorError := apierrors.IsInvalid(err) && strings.Contains(err.Error(), "failed to allocate IP") && !rejectedClusterIP.MatchString(err.Error())
 	var status apierrors.APIStatus
-	return errors.As(err, &transport) || isConcurrentWrite(err) || isParameterError ||
+	return errors.As(err, &transport) || isConcurrentWrite(err) || isParameterError || isAllocatorError ||
 		apierrors.IsTooManyRequests(err) || isQuotaError || isHoldError || errors.As(err, &status) && status.Status().Code >= 500
 }
 

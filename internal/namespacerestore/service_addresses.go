@@ -144,7 +144,7 @@ func (s *Step) currentNodePort(name any) any {
 
 // The API names a rejected address or port only in its message.
 var (
-	rejectedClusterIP = regexp.MustCompile(`failed to allocate IP ([0-9a-f.:]+): `)
+	rejectedClusterIP = regexp.MustCompile(`failed to allocate IP ([0-9a-f.:]+): (?:the )?provided (?:IP|network) `)
 	rejectedNodePort  = regexp.MustCompile(`(?:\.nodePort: Invalid value:|failed to allocate requested HealthCheck NodePort) ([0-9]+)`)
 )
 
@@ -160,6 +160,9 @@ func (s *Step) giveUpRejectedAddresses(err error) bool {
 	}
 	if match := rejectedClusterIP.FindStringSubmatch(err.Error()); match != nil {
 		return s.giveUpClusterIP(match[1])
+	}
+	if strings.Contains(err.Error(), "failed to allocate IP") { // The allocator has failed, and the address may be free.
+		return false
 	}
 	addresses := clusterIPs(s.saved)
 	isRejected := slices.ContainsFunc(invalidFields(err), func(path string) bool { return strings.HasPrefix(path, "spec.clusterIP") })

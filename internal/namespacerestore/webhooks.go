@@ -20,6 +20,11 @@ import (
 // exemptionName names the match condition by which a webhook skips its own namespace during a restore.
 const exemptionName = "tripod.dev/restore"
 
+// exemptionExpression is false for the namespace's objects, its Services' IPAddresses and its PVCs' PersistentVolumes.
+const exemptionExpression = `!(has(request.namespace) && request.namespace == %[1]q) && !(object != null && (` +
+	`request.resource.resource == "ipaddresses" && object.?spec.?parentRef.?namespace.orValue("") == %[1]q || ` +
+	`request.resource.resource == "persistentvolumes" && object.?spec.?claimRef.?namespace.orValue("") == %[1]q))`
+
 // A webhookExemption covers the webhooks of one configuration that would keep their own pods from being restored.
 type webhookExemption struct {
 	step *Step
@@ -146,7 +151,7 @@ func (c *Cluster) exemptFrom(ctx context.Context, namespace string, configuratio
 	if err != nil {
 		return err
 	}
-	exemption := map[string]any{"name": exemptionName, "expression": fmt.Sprintf("!has(request.namespace) || request.namespace != %q", namespace)}
+	exemption := map[string]any{"name": exemptionName, "expression": fmt.Sprintf(exemptionExpression, namespace)}
 	return retry.OnError(metadataBackoff, isTemporary, func() error {
 		live, err := client.Get(ctx, configuration.GetName(), metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {

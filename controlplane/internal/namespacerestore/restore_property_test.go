@@ -132,7 +132,7 @@ func (s scenario) tryUpdate(o *object) {
 	if err != nil {
 		err = fmt.Errorf("%w; only the labels: %v", err, update(func(live *object) *object { return live }))
 	}
-	s.t.Logf("update %v: %v", o.Object, err)
+	s.t.Logf("update %v: %.200s", o.Object, fmt.Sprint(err))
 }
 
 func (s scenario) createNamespace(o *object) {

@@ -101,10 +101,10 @@ func TestRestore_PassesTheNamespacesOwnWebhook(t *testing.T) {
 	awaitBlocked("{apiVersion: v1, kind: Namespace, metadata: {name: " + name + "}}")
 	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
 	must(t, err)
-	api.RetryFor = 5 * time.Second
+	api.RetryFor = 10 * time.Second
 	var order []string
 	must(t, api.Apply(t.Context(), plan, func(step *namespacerestore.Step, _ bool) {
-		if step.Kind != "Deployment.apps" || !step.Done {
+		if t.Logf("%s: %s", step.Ref, step.Error); step.Kind != "Deployment.apps" || !step.Done {
 			return
 		}
 		order = append(order, step.Name)
