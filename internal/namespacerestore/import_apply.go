@@ -155,6 +155,7 @@ func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Pro
 			s.omit(noteExists)
 		}
 	}
+	c.postponeCountLimits(plan)
 	slices.SortStableFunc(plan.Steps, compareSteps)
 	if err = c.Apply(ctx, plan, progress); err != nil && ctx.Err() != nil {
 		return errors.New("the command was interrupted")

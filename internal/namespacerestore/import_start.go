@@ -26,7 +26,7 @@ const (
 	// stageExtensions precedes the other workloads, because a webhook may have to add a sidecar to their pods.
 	stageExtensions
 	stageWorkloads
-	// stageLast has quotas, and Helm's records, without which `helm upgrade` refuses to run.
+	// stageLast has Helm's records, without which `helm upgrade` refuses to run.
 	stageLast
 )
 
@@ -34,13 +34,13 @@ const (
 func startStageOf(o *object) startStage {
 	kind, group := refOf(o).Kind, o.GroupVersionKind().Group
 	switch _, revision := helmRevision(o); {
-	case revision > 0, kind == kindQuota:
+	case revision > 0:
 		return stageLast
 	case kind == kindAPIService, group == "admissionregistration.k8s.io":
 		return stageExtensions
 	case !isKubernetesGroup(group), kind == kindJob, kind == kindService && (isLoadBalancer(o) || field(o, "spec", "externalIPs") != nil):
 		return stageResources
-	case ruleFor(o).phase == phaseWorkloads, kind == kindAutoscaler, kind == kindIngress:
+	case ruleFor(o).phase == phaseWorkloads, kind == kindQuota, kind == kindAutoscaler, kind == kindIngress:
 		return stageWorkloads
 	}
 	return notHeld

@@ -221,6 +221,30 @@ func (p *Plan) addInterimQuota(l *quotaLedger) {
 	}
 }
 
+// postponeCountLimits is for a plan that was made without the state of its namespaces. It creates each new quota without
+// the limits on the numbers of the objects that follow it, and adds those limits at the end.
+func (c *Cluster) postponeCountLimits(plan *Plan) {
+	for _, quota := range plan.creations(kindQuota) {
+		content := quota.saved.DeepCopy()
+		hard := section(content, "spec", "hard")
+		for _, s := range plan.Steps {
+			if s.phase() <= phaseLimits || s.Kind == kindQuota || s.saved.GetNamespace() != content.GetNamespace() {
+				continue
+			}
+			if mapping, err := c.Mapper.RESTMapping(s.saved.GroupVersionKind().GroupKind()); err == nil { // Its own step reports an error.
+				resource := mapping.Resource.GroupResource().String()
+				deleteKeys(hard, resource, "count/"+resource)
+			}
+		}
+		if len(hard) == len(section(quota.saved, "spec", "hard")) {
+			continue
+		}
+		if quota.movedTo = new(phaseFinalLimits); len(hard) > 0 {
+			quota.interim = []interimWrite{{phaseLimits, content}}
+		}
+	}
+}
+
 func asQuota(o *object) (*corev1.ResourceQuota, error) {
 	quota := &corev1.ResourceQuota{}
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, quota); err != nil {
