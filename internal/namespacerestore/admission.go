@@ -95,7 +95,7 @@ func (c *Cluster) planLimitRanges(plan *Plan) (admitted map[*Step]*object, err e
 }
 
 // planPodSecurity lowers the Namespace's level while pods are created that were admitted before it was set. The level of
-// an existing Namespace is never lowered below both its current and its saved value.
+// a Namespace that no restore has written is never lowered below both its current and its saved value.
 func (p *Plan) planPodSecurity() error {
 	ref := Ref{kindNamespace, p.Namespace}
 	namespace, step := p.planner.result(ref), p.step(ref)
@@ -104,10 +104,15 @@ func (p *Plan) planPodSecurity() error {
 	}
 	labels := namespace.GetLabels()
 	var alternatives []map[string]string
+	isNewStep := step == nil && isUnfinished(namespace) && p.planner.options.selects(ref)
+	if isNewStep { // An interrupted restore has set the level.
+		step = &Step{Ref: ref, Action: Revert, saved: p.planner.saved.objects[ref], live: namespace}
+	}
 	switch {
-	case step != nil && step.Action == Revert:
+	case step == nil:
+	case step.Action == Revert && !isNewStep:
 		alternatives = append(alternatives, withEnforceLabels(labels, step.live.GetLabels()))
-	case step != nil && step.Action == Create:
+	case step.writes():
 		for _, level := range []podsecurity.Level{podsecurity.LevelBaseline, podsecurity.LevelPrivileged} {
 			alternatives = append(alternatives, withEnforceLabels(labels, map[string]string{enforceLabel: string(level)}))
 		}
@@ -130,7 +135,7 @@ func (p *Plan) planPodSecurity() error {
 			return policy.AggregateCheckResults(evaluator.EvaluatePod(levels.Enforce, &pod.ObjectMeta, &pod.Spec)).Allowed
 		}
 		if admits(labels) {
-			s.passesSavedPodSecurity = len(alternatives) > 0
+			s.needsNamespaceWrite = len(alternatives) > 0 && labels[enforceLabel] != "" && !isNewStep
 			continue
 		}
 		i := slices.IndexFunc(alternatives, admits)
@@ -138,15 +143,23 @@ func (p *Plan) planPodSecurity() error {
 			s.cancel("it violates the namespace's Pod Security level %s: lower that level, and restore the pod with --include", labels[enforceLabel])
 			continue
 		}
-		needed = max(needed, i)
+		needed, s.needsNamespaceWrite = max(needed, i), true
 		s.warn("it violates the namespace's Pod Security level %s, which is enforced once it has been created", labels[enforceLabel])
 	}
 	if needed >= 0 {
 		lowered := step.saved.DeepCopy()
 		lowered.SetLabels(alternatives[needed])
 		step.interim = []interimWrite{{phaseBeforePods, lowered}, {phaseLimits, step.saved}}
+		if isNewStep {
+			p.Steps = append(p.Steps, step)
+		}
 	}
 	return nil
+}
+
+// awaitsPodSecurityLevel reports whether admission has rejected a pod because its cache lacks the Namespace's new labels.
+func (s *Step) awaitsPodSecurityLevel(err error) bool {
+	return s.needsNamespaceWrite && err != nil && strings.Contains(err.Error(), "violates PodSecurity")
 }
 
 // withEnforceLabels returns a copy of labels with the enforced Pod Security level and version of from.

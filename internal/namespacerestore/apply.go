@@ -131,7 +131,7 @@ func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, mayPostpone boo
 			if err != nil && firstFailure.IsZero() {
 				firstFailure = time.Now()
 			}
-			retrying, reported := isTemporary(err) && time.Since(firstFailure) < c.RetryFor, step.Error != ""
+			retrying, reported := (isTemporary(err) || step.awaitsPodSecurityLevel(err)) && time.Since(firstFailure) < c.RetryFor, step.Error != ""
 			step.Done, step.Error = err == nil, step.describe(err)
 			if step.Done && step.rejection != "" {
 				step.Warning = removeClause(step.Warning, step.rejection)

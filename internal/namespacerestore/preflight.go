@@ -83,13 +83,10 @@ func (s *Step) expects(err error) bool {
 		causes = []string{"provided port is already allocated"}
 	case kindPod:
 		causes = []string{"error looking up service account", " usage per ", " ratio per "}
-		if s.passesSavedPodSecurity {
-			causes = append(causes, "violates PodSecurity")
-		}
 	case kindClaim:
 		causes = []string{" usage per "}
 	}
-	return slices.ContainsFunc(causes, func(cause string) bool { return strings.Contains(err.Error(), cause) })
+	return s.awaitsPodSecurityLevel(err) || slices.ContainsFunc(causes, func(cause string) bool { return strings.Contains(err.Error(), cause) })
 }
 
 func (s *Step) addAPIWarnings(warnings []string) {

@@ -188,6 +188,12 @@ func initialService(service *object) *object {
 	if len(ports) > 0 {
 		spec["ports"] = ports
 	}
+	// The API loses the addresses of an update that collides with a write by the load balancer's controller.
+	if isIncompleteService(service, o) && spec["allocateLoadBalancerNodePorts"] == true {
+		spec["type"] = string(corev1.ServiceTypeNodePort)
+		deleteKeys(spec, "allocateLoadBalancerNodePorts", healthCheckPort, "loadBalancerClass", "loadBalancerSourceRanges")
+		o.SetAnnotations(nil)
+	}
 	return o
 }
 

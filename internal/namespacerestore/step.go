@@ -51,8 +51,8 @@ type Step struct {
 	parent *Step
 	// rejection is the clause of Warning about a failed dry run, and changesByAPI the clause of Note about the last write.
 	rejection, changesByAPI string
-	// passesSavedPodSecurity is set for a pod that the Namespace admits once that has been written.
-	passesSavedPodSecurity bool
+	// needsNamespaceWrite is set for a pod that Pod Security admits once the Namespace has been written.
+	needsNamespaceWrite bool
 }
 
 // content returns the object that the step writes.

@@ -1,6 +1,7 @@
 package namespacerestore_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
@@ -76,6 +78,34 @@ func TestRestore_ServiceKeepsWhatIsStillFree(t *testing.T) {
 		if got[kept] != was[kept] || got[lost] == "" || got["spec.ports[0].nodePort"] != got["spec.ports[1].nodePort"] {
 			t.Errorf("got %v, want the address %s, a new one, and one node port", got, was[kept])
 		}
+	}
+}
+
+func TestRestore_PodOlderThanItsPodSecurityLevelReturnsAfterAnInterrupt(t *testing.T) {
+	c := sharedCluster(t)
+	self, pod := ref{Kind: "Namespace", Name: c.newNamespaceName()}, ref{Kind: "Pod", Name: "a"}
+	c.createForTest(t, "", "{apiVersion: v1, kind: Namespace, metadata: {name: "+self.Name+"}}")
+	c.settle(t, self.Name)
+	must(t, c.create(t, parse(t, self.Name, "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostPID: true, containers: [{name: c, image: web}]}}")))
+	const label = "pod-security.kubernetes.io/enforce"
+	patch := []byte(`{"metadata": {"labels": {"` + label + `": "restricted"}}}`)
+	_, err := c.resource(t, self.Kind, "").Patch(t.Context(), self.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+	must(t, err)
+	snapshot := c.save(t, self.Name)
+	c.delete(t, "", self, background)
+	c.awaitGone(t, "", self)
+
+	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
+	must(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	if err := api.Apply(ctx, plan, func(*namespacerestore.Step, bool) { cancel() }); err == nil {
+		t.Fatal("the restore succeeded, want it interrupted")
+	}
+	c.settle(t, self.Name)
+	c.restore(t, snapshot)
+	if got := c.read(t, self.Name); got[pod] == nil || got[self].GetLabels()[label] != "restricted" {
+		t.Errorf("got the pod %v and the labels %v, want the pod and the level restricted", got[pod], got[self].GetLabels())
 	}
 }
 
