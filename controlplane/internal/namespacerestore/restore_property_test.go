@@ -94,7 +94,7 @@ func (s scenario) drawNamespace() *object {
 
 // tryCreate accepts that a restriction rejects the object, or that its node port is taken.
 func (s scenario) tryCreate(o *object) {
-	err := s.create(s.t, o)
+	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error { return s.create(s.t, o) }) // Admission updates the quotas.
 	if err != nil && strings.Contains(err.Error(), "already allocated") && len(ports(o)) > 1 { // Only an update can share a node port.
 		reduced := o.DeepCopy()
 		reduced.Object["spec"].(map[string]any)["ports"] = ports(o)[:1]
@@ -103,7 +103,8 @@ func (s scenario) tryCreate(o *object) {
 		}
 	}
 	s.t.Logf("create %v: %v", o.Object, err)
-	if err != nil && !apierrors.IsForbidden(err) && !apierrors.IsAlreadyExists(err) && !strings.Contains(err.Error(), "already allocated") {
+	isRefused := apierrors.IsForbidden(err) || apierrors.IsAlreadyExists(err) || apierrors.IsConflict(err)
+	if err != nil && !isRefused && !strings.Contains(err.Error(), "already allocated") {
 		s.t.Fatalf("the generator of %s is wrong: %v", refOf(o), err)
 	}
 }
