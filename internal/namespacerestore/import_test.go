@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -124,9 +125,14 @@ func (r *importRig) contents(t *testing.T) map[string]*object {
 }
 
 func (r *importRig) dump(t *testing.T) string {
-	encoded, err := yaml.Marshal(r.contents(t))
-	must(t, err)
-	return string(encoded)
+	var out strings.Builder
+	all := r.contents(t)
+	for _, id := range slices.Sorted(maps.Keys(all)) { // The YAML encoder has no stable order for keys that mix digits and letters.
+		encoded, err := yaml.Marshal(map[string]*object{id: all[id]})
+		must(t, err)
+		out.Write(encoded)
+	}
+	return out.String()
 }
 
 func wantError(t *testing.T, err error, want string) {
