@@ -82,9 +82,9 @@ func (p *importPlanner) readOwnObjects(ctx context.Context) error {
 
 // listLeftOut reports every object that has no step.
 func (p *importPlanner) listLeftOut() {
-	boundVolumes := map[string]bool{}
+	claims := map[string]*object{} // by the name of their volume
 	for _, claim := range p.old.ofKind(kindClaim) {
-		boundVolumes[volumeName(claim)] = true
+		claims[volumeName(claim)] = claim
 	}
 	for _, namespace := range slices.Sorted(maps.Keys(p.old)) {
 		state := p.old[namespace]
@@ -94,7 +94,7 @@ func (p *importPlanner) listLeftOut() {
 					continue
 				}
 				entry := &LeftOutObject{Step: Step{Ref: refOf(o), saved: o}, Namespace: namespace}
-				p.explain(entry, boundVolumes)
+				p.explain(entry, claims)
 				if entry.Warning != "" && len(p.Namespaces) > 0 && !p.concernsSelection(o) { // Another import may still copy it.
 					entry.omit(entry.Warning)
 				}
@@ -105,7 +105,7 @@ func (p *importPlanner) listLeftOut() {
 }
 
 // explain gives the reason why an object is left out. It warns unless the object is known to be of no use here.
-func (p *importPlanner) explain(entry *LeftOutObject, boundVolumes map[string]bool) {
+func (p *importPlanner) explain(entry *LeftOutObject, claims map[string]*object) {
 	o, home := entry.saved, entry.Namespace
 	isApplication := home != "" && !isSystemNamespace(home)
 	switch own := p.own[keyOf(o)]; {
@@ -117,7 +117,7 @@ func (p *importPlanner) explain(entry *LeftOutObject, boundVolumes map[string]bo
 		entry.omitAsRoutine("it is a namespace of the old distribution")
 	case entry.Kind == kindNamespace:
 		entry.omit("it is not selected, and neither are its objects")
-	case isApplication && p.planned[objectKey{Ref: Ref{kindNamespace, home}}] == nil:
+	case p.isLeftOutNamespace(home):
 		entry.omitAsRoutine("its namespace is left out")
 	case p.started[keyOf(o)]:
 		entry.omitAsRoutine("its namespace has been started, so nothing is copied again")
@@ -137,8 +137,10 @@ func (p *importPlanner) explain(entry *LeftOutObject, boundVolumes map[string]bo
 		entry.omitAsRoutine("the API server maintains it")
 	case hasFinished(o):
 		entry.omit("it has finished, and would run again")
-	case entry.Kind == kindVolume && boundVolumes[entry.Name]:
-		entry.omitAsRoutine("its PVC gets a new volume, or is left out")
+	case entry.Kind == kindVolume && p.isLeftOutNamespace(text(o, "spec", "claimRef", "namespace")):
+		entry.omitAsRoutine("the namespace of its PVC is left out")
+	case entry.Kind == kindVolume && claims[entry.Name] != nil:
+		p.explainBoundVolume(entry, claims[entry.Name])
 	case isControlPlaneBinding(o), p.isControlPlaneAccount(o):
 		entry.omit("Tripod has " + controlPlane + " built in")
 	case slices.Contains(passiveKinds, entry.Kind):
@@ -150,6 +152,20 @@ func (p *importPlanner) explain(entry *LeftOutObject, boundVolumes map[string]bo
 	default:
 		entry.cancel("it is cluster-wide, and no imported namespace brings it along: if you need it, import it with --namespace kube-system --include")
 	}
+}
+
+// isLeftOutNamespace reports whether the old cluster has an application's namespace that this import does not copy.
+func (p *importPlanner) isLeftOutNamespace(name string) bool {
+	key := objectKey{Ref: Ref{kindNamespace, name}}
+	return p.old.find(key) != nil && !isSystemNamespace(name) && p.planned[key] == nil
+}
+
+func (p *importPlanner) explainBoundVolume(entry *LeftOutObject, claim *object) {
+	if s := p.planned[keyOf(claim)]; s != nil && s.Action != Skip || p.started[keyOf(claim)] || p.old.isRecreated(claim) {
+		entry.omitAsRoutine("its PVC gets a new volume")
+		return
+	}
+	entry.cancel("it holds the data of a PVC that is left out: copy the data yourself if you need it")
 }
 
 func explainExisting(entry *LeftOutObject, own *object) {
@@ -260,9 +276,8 @@ func (p *importPlanner) isMissing(key objectKey) bool {
 		return false
 	}
 	o := p.old.find(key)
-	if key.namespace != "" && !isSystemNamespace(key.namespace) && p.planned[objectKey{Ref: Ref{kindNamespace, key.namespace}}] == nil {
-		// The objects of that namespace may not have been read.
-		return p.old.get("", kindNamespace, key.namespace) != nil && !p.isImported(key.namespace)
+	if p.isLeftOutNamespace(key.namespace) { // Its objects may not have been read.
+		return !p.isImported(key.namespace)
 	}
 	return o != nil && !p.started[key] && !p.old.isRecreated(o)
 }
