@@ -1,6 +1,7 @@
 package namespacerestore
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -18,10 +19,10 @@ func TestStart_RefusesANamespaceWithoutItsFinalImport(t *testing.T) {
 	scale(3)
 	must(t, r.old.ensure(t.Context(), parseObject(t, pod)))
 	must(t, r.runImport(t))
-	before := r.dump(t)
+	before := r.contents(t)
 	wantError(t, r.start(t, options), "shop (statefulset.apps/db)")
-	if got := r.dump(t); got != before {
-		t.Errorf("after the refusal: got %s, want %s", got, before)
+	if got := r.contents(t); !reflect.DeepEqual(got, before) {
+		t.Errorf("after the refusal: got %v, want %v", got, before)
 	}
 
 	scale(0)
