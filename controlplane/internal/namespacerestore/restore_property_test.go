@@ -95,7 +95,7 @@ func (s scenario) drawNamespace() *object {
 // tryCreate accepts that a restriction rejects the object, or that its node port is taken.
 func (s scenario) tryCreate(o *object) {
 	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error { return s.create(s.t, o) }) // Admission updates the quotas.
-	if err != nil && strings.Contains(err.Error(), "already allocated") && len(ports(o)) > 1 { // Only an update can share a node port.
+	if err != nil && strings.Contains(err.Error(), "already allocated") && len(ports(o)) > 1 {   // Only an update can share a node port.
 		reduced := o.DeepCopy()
 		reduced.Object["spec"].(map[string]any)["ports"] = ports(o)[:1]
 		if err = s.create(s.t, reduced); err == nil {
