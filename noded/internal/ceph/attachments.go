@@ -102,6 +102,8 @@ func (s *attachments) begin(pool, volume, target string) (*attachment, error) {
 }
 
 func (s *attachments) requestAccess(ctx context.Context, a *attachment) (cephapi.Access, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout) // The next attempt can ask another peer.
+	defer cancel()
 	access, err := hostapi.Call(ctx, s.api, cephapi.AttachRoute, cephapi.AttachRequest{Handle: a.Pool + "/" + a.Volume, ID: a.ID})
 	if err != nil {
 		return access, fmt.Errorf("get access to the volume: %w: see `controld storage`", err)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -58,4 +60,24 @@ func TestStage_OutlastsItsCallUntilTheUnstage(t *testing.T) {
 	poll.Until(t, time.Minute, "the mount has ended", func() bool { return ended.Load() == 1 })
 	cancel()
 	<-finished
+}
+
+// silentPeer accepts requests, and never answers.
+type silentPeer struct{}
+
+func (silentPeer) Send(_ hostapi.Spec, r *http.Request) (*http.Response, error) {
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+func TestRequestAccess_GivesUpOnASilentPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), stageTimeout)
+		defer cancel()
+		began := time.Now()
+		_, err := (&attachments{api: silentPeer{}}).requestAccess(ctx, &attachment{Pool: cephapi.Shared, Volume: "v"})
+		if waited := time.Since(began); err == nil || waited > peerCallTimeout {
+			t.Errorf("got the error %v after %v, want one within %v", err, waited, peerCallTimeout)
+		}
+	})
 }
