@@ -42,7 +42,7 @@ func TestCluster(t *testing.T) {
 	t.Run("ReleaseDuringRevokeLeavesNoEntry", func(t *testing.T) { testReleaseDuringRevoke(t, c) })
 	t.Run("CopyOfADeletedSnapshotFails", func(t *testing.T) { testSnapshotDeletedDuringCopy(t, c) })
 	t.Run("SharedCopyOfADeletedSnapshotFails", func(t *testing.T) { testSharedSnapshotDeletedDuringCopy(t, c) })
-	t.Run("FailedCloneIsCopiedAgain", func(t *testing.T) { testFailedClone(t, c) })
+	t.Run("FailedCloneCanBeDeleted", func(t *testing.T) { testFailedClone(t, c) })
 	t.Run("SnapshotSparesASilentNode", func(t *testing.T) { testSnapshotOfSilentNode(t, c) })
 	t.Run("RevokeReplacesAShortEntry", func(t *testing.T) { testShortEntry(t, c) })
 	t.Run("SettingsAreAppliedOnce", func(t *testing.T) { testSettings(t, c) })

@@ -80,9 +80,9 @@ func (f FileSystem) createIfMissing(ctx context.Context, volume string, size int
 	_, err := f.subvolume(ctx, volume)
 	switch {
 	case errors.Is(err, ErrCopying):
-		if err := f.removeFailedClone(ctx, volume); err != nil {
-			return err
-		}
+		return f.checkClone(ctx, volume)
+	case err == nil && from != nil: // A deposed leader may have finished its copy before this one's.
+		return f.removePartialSubvolumes(ctx, volume)
 	case !errors.Is(err, ErrNotFound):
 		return err
 	}

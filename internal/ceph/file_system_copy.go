@@ -24,6 +24,11 @@ var copyScript string
 // copyOptions let the script read and write ACLs, and files of any owner.
 var copyOptions = []string{ACLOption, "--client-permissions=false", "--log-file=", "--admin-socket="}
 
+// maxConcurrentCopies limits the leader's memory. Each copy is a CephFS client, with a cache of up to 200 MiB.
+const maxConcurrentCopies = 4
+
+var runningCopies = make(chan struct{}, maxConcurrentCopies)
+
 // partialSubvolumePrefix begins the names of a volume's unfinished copies. Each attempt has its own subvolume, which gets
 // the volume's name when it is complete. No volume has a dot in its name.
 func partialSubvolumePrefix(volume string) string { return volume + "." + partialPrefix }
@@ -32,6 +37,12 @@ func partialSubvolumePrefix(volume string) string { return volume + "." + partia
 func (f FileSystem) copySnapshot(ctx context.Context, from Snapshot, volume string, size int64) error {
 	if err := from.check(); err != nil {
 		return err
+	}
+	select {
+	case runningCopies <- struct{}{}:
+		defer func() { <-runningCopies }()
+	case <-ctx.Done():
+		return fmt.Errorf("wait for other copies: %w", ctx.Err())
 	}
 	if err := f.removePartialSubvolumes(ctx, volume); err != nil {
 		return err
@@ -103,15 +114,16 @@ func (f FileSystem) removePartialSubvolumes(ctx context.Context, volume string) 
 	return nil
 }
 
-// removeFailedClone removes a clone of Ceph's manager that has ended without success, and otherwise returns ErrCopying.
-// Tripod 0.2.0 made its copies in that way.
-func (f FileSystem) removeFailedClone(ctx context.Context, volume string) error {
+// checkClone returns the error for an incomplete clone of Ceph's manager, with which Tripod 0.2.0 made its copies.
+//
+// A failed one is not replaced. It has the volume's name, so a deposed leader's late removal could hit the finished volume.
+func (f FileSystem) checkClone(ctx context.Context, volume string) error {
 	clone, err := query[struct{ Status struct{ State string } }](ctx, f.Client, "ceph", f.command("clone status", volume)...)
 	if err != nil {
 		return err
 	}
-	if state := clone.Status.State; state != "failed" && state != "canceled" {
-		return volumeError(volume, ErrCopying)
+	if state := clone.Status.State; state == "failed" || state == "canceled" {
+		return fmt.Errorf("the copy that Ceph's manager has begun has the state %s: delete the PVC, and create it again", state)
 	}
-	return f.Client.ceph(ctx, f.command("subvolume rm", volume, "--force")...)
+	return volumeError(volume, ErrCopying)
 }

@@ -14,6 +14,9 @@ const settingsKey = "tripod/settings"
 // minMemoryTarget is the smallest osd_memory_target that Ceph accepts.
 const minMemoryTarget = 896 << 20
 
+// moduleCheck is the health check for modules of the manager that cannot be loaded.
+const moduleCheck = "MGR_MODULE_DEPENDENCY"
+
 // setting is an entry of Ceph's configuration database.
 type setting struct{ Section, Name, Value string }
 
@@ -37,7 +40,8 @@ func (c Client) SetDiskMemory(ctx context.Context, id int, bytes int64) error {
 	return c.ceph(ctx, "config", "set", "osd."+strconv.Itoa(id), "osd_memory_target", memoryTarget(bytes))
 }
 
-// ApplySettings adjusts a cluster that Tripod has set up, once. It keeps the values that the operator has set for ownSettings.
+// ApplySettings adjusts a cluster that Tripod has set up, once. It changes no option that has a value, because the operator
+// may have chosen that, and so it can be repeated after an interruption.
 func (c Client) ApplySettings(ctx context.Context) error {
 	applied, err := c.dumpKeys(ctx, settingsKey)
 	if err != nil || len(applied) > 0 {
@@ -47,7 +51,10 @@ func (c Client) ApplySettings(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read Ceph's settings: %w", err)
 	}
-	for _, s := range planSettings(current) {
+	for _, s := range ownSettings {
+		if slices.ContainsFunc(current, func(other setting) bool { return other.Name == s.Name }) {
+			continue
+		}
 		if err := c.ceph(ctx, "config", "set", s.Section, s.Name, s.Value); err != nil {
 			return fmt.Errorf("set Ceph's option %s: %w", s.Name, err)
 		}
@@ -55,28 +62,21 @@ func (c Client) ApplySettings(ctx context.Context) error {
 	return writeRecord(ctx, c, settingsKey, map[string]int{"format": recordFormat})
 }
 
-func planSettings(current []setting) (changes []setting) {
-	for _, s := range ownSettings {
-		if !slices.ContainsFunc(current, func(other setting) bool { return other.Name == s.Name }) {
-			changes = append(changes, s)
-		}
-	}
-	for _, s := range current {
-		// Tripod 0.2.0 set a disk's target to its whole reservation.
-		bytes, err := strconv.ParseInt(s.Value, 10, 64)
-		if err == nil && s.Name == "osd_memory_target" && strings.HasPrefix(s.Section, "osd.") {
-			changes = append(changes, setting{Section: s.Section, Name: s.Name, Value: memoryTarget(bytes)})
-		}
-	}
-	return changes
-}
-
 // DisableBrokenModule disables the manager's module restful if it cannot be loaded, as on Debian 13. Ceph enables that
 // module by default, and would never report HEALTH_OK. Tripod does not use it.
 func (c Client) DisableBrokenModule(ctx context.Context, s Status) error {
-	// The message names the module only if no other has failed.
-	message := s.Health.Checks["MGR_MODULE_DEPENDENCY"].Summary.Message
-	if !strings.Contains(message, "'restful'") && !strings.Contains(message, "modules have") {
+	if _, failing := s.Health.Checks[moduleCheck]; !failing {
+		return nil
+	}
+	// The summary names a module only if no other has failed.
+	type detail struct{ Message string }
+	health, err := query[struct {
+		Checks map[string]struct{ Detail []detail }
+	}](ctx, c, "ceph", "health", "detail")
+	if err != nil {
+		return fmt.Errorf("read which of the manager's modules have failed: %w", err)
+	}
+	if !slices.ContainsFunc(health.Checks[moduleCheck].Detail, func(d detail) bool { return strings.HasPrefix(d.Message, "Module 'restful' ") }) {
 		return nil
 	}
 	return c.ceph(ctx, "mgr", "module", "disable", "restful")

@@ -148,7 +148,11 @@ func testFailedClone(t *testing.T, c *cephtest.Cluster) {
 	defer c.Run(t, "ceph", "config", "rm", "mgr", "mgr/volumes/snapshot_clone_delay")
 	c.Run(t, "ceph", "fs", "subvolume", "snapshot", "clone", fs.Name, "cloned", "s", "clone", "--group_name=tripod", "--target_group_name=tripod")
 	c.Run(t, "ceph", "fs", "clone", "cancel", fs.Name, "clone", "--group_name=tripod")
-	poll.UntilNoError(t, cephtest.Timeout, "the copy", func() error { return fs.Create(ctx, "clone", mib, &snapshot) }, poll.Every(time.Second))
+	if err := fs.Create(ctx, "clone", mib, &snapshot); err == nil {
+		t.Fatal("got no error for a canceled clone")
+	}
+	poll.UntilNoError(t, cephtest.Timeout, "the deletion", func() error { return fs.Delete(ctx, "clone") }, poll.Every(time.Second))
+	must(t, fs.Create(ctx, "clone", mib, &snapshot))
 	wantSize(t, fs, "clone", 2*mib)
 }
 
@@ -162,7 +166,7 @@ func testSettings(t *testing.T, c *cephtest.Cluster) {
 	c.Run(t, "ceph", "config", "set", "osd.0", "osd_memory_target", "6442450944")
 	c.Run(t, "ceph", "config", "set", "mds", "mds_max_snaps_per_dir", "200")
 	twice(t, func() error { return c.Admin.ApplySettings(t.Context()) })
-	want("osd.0", "osd_memory_target", "5368709120")
+	want("osd.0", "osd_memory_target", "6442450944")
 	want("mds", "mds_max_snaps_per_dir", "200")
 	want("mon", "mon_data_avail_warn", "15")
 }

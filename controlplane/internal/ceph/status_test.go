@@ -117,19 +117,35 @@ func TestEvictionWarnings_NameTheNodeOfAReplicatedVolume(t *testing.T) {
 }
 
 func TestDisableBrokenModule_LeavesAWorkingOne(t *testing.T) {
-	for message, want := range map[string]string{
-		"Module 'restful' has failed dependency: PyO3 modules may only be initialized once": "mgr module disable restful",
-		"Module 'influx' has failed dependency: no module":                                  "",
-		"": "",
+	for _, c := range []struct {
+		failed      []string
+		wantDisable bool
+	}{
+		{failed: nil},
+		{failed: []string{"influx"}},
+		{failed: []string{"influx", "zabbix"}},
+		{failed: []string{"restful"}, wantDisable: true},
+		{failed: []string{"influx", "restful"}, wantDisable: true},
 	} {
-		calls, check := fakeCephProgram(t, ""), ceph.HealthCheck{}
-		check.Summary.Message = message
 		var status ceph.Status
-		status.Health.Checks = map[string]ceph.HealthCheck{"MGR_MODULE_DEPENDENCY": check}
+		var details []string
+		for i, module := range c.failed {
+			var check ceph.HealthCheck
+			check.Summary.Message = "Module '" + module + "' has failed dependency: no module"
+			details = append(details, fmt.Sprintf(`{"message": %q}`, check.Summary.Message))
+			if i > 0 {
+				check.Summary.Message = "2 mgr modules have failed dependencies"
+			}
+			status.Health.Checks = map[string]ceph.HealthCheck{"MGR_MODULE_DEPENDENCY": check}
+		}
+		health := `{"checks": {"MGR_MODULE_DEPENDENCY": {"detail": [` + strings.Join(details, ",") + `]}}}`
+		calls := fakeCephProgram(t, fmt.Sprintf(`*"health detail"*) echo %q;;`, health))
 		if err := (ceph.Client{}).DisableBrokenModule(t.Context(), status); err != nil {
 			t.Fatal(err)
 		}
-		wantText(t, message, calls(), want)
+		if got := strings.Contains(calls(), "mgr module disable restful"); got != c.wantDisable {
+			t.Errorf("the modules %v have failed: got restful disabled: %t, want %t", c.failed, got, c.wantDisable)
+		}
 	}
 }
 
