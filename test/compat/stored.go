@@ -39,6 +39,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"tripod.dev/release":           {"applications", "releaseState"},
 	"autoscaling.tripod.dev/state": {"internal/power/autoscaling", "State"},
 
+	"/tripod/backup/holds/":     {"internal/sitebackup", "Hold"},
 	"/tripod/backup/passwords/": {"internal/sitebackup", "StoredPassword"},
 	"/tripod/backup/restores/":  {"internal/sitebackup", "Restore"},
 	"/tripod/backup/state":      {"internal/sitebackup", "State"},
