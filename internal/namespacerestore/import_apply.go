@@ -7,23 +7,12 @@ import (
 	"slices"
 	"strconv"
 
-	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // Progress is called when a step has ended, or begins to wait.
 type Progress = func(step *Step, retrying bool)
-
-// concurrently calls do for each item, and stops at the first error.
-func concurrently[T any](ctx context.Context, _ string, all []T, do func(context.Context, T) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(16)
-	for _, item := range all {
-		group.Go(func() error { return do(ctx, item) })
-	}
-	return group.Wait()
-}
 
 // Import creates the passive objects of a plan, and stores the held ones for Start.
 func (c *Cluster) Import(ctx context.Context, plan *ImportPlan, progress Progress) error {
@@ -124,7 +113,7 @@ func (c *Cluster) importNamespace(ctx context.Context, plan *Plan, annotations m
 // createMissing restores the objects that do not exist, makes the planned updates, and completes an interrupted run.
 func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Progress) error {
 	steps = slices.DeleteFunc(slices.Clone(steps), func(s *Step) bool { return s.Action == Skip })
-	err := concurrently(ctx, "looking for existing objects", steps, func(ctx context.Context, s *Step) (err error) {
+	err := inParallel(ctx, c, "looking for existing objects", steps, func(ctx context.Context, s *Step) (err error) {
 		if s.live, err = c.lookUp(ctx, s.saved); err != nil {
 			return fmt.Errorf("read %s: %w", s.Ref, err)
 		}

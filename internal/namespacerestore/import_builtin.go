@@ -129,7 +129,7 @@ func replacementByGroup(o *object) string {
 
 // replacementByImage recognizes a component's workload by its first container. An application may have the same image as a sidecar.
 func replacementByImage(o *object) string {
-	containers := items(podOf(o), "spec", "containers")
+	containers := items(podTemplate(o), "spec", "containers")
 	if len(containers) == 0 {
 		return ""
 	}
@@ -241,7 +241,7 @@ func (b *builtInObjects) markServices(namespace *State, workload *object) {
 		if fields := section(o, "spec", "selector"); refOf(o).Kind == kindService && len(fields) > 0 {
 			selector = parseSelector(map[string]any{"matchLabels": fields})
 		}
-		selects := func(w *object) bool { return isWorkload(w) && selector.Matches(labels.Set(podOf(w).GetLabels())) }
+		selects := func(w *object) bool { return isWorkload(w) && selector.Matches(labels.Set(podTemplate(w).GetLabels())) }
 		if selects(workload) && !slices.ContainsFunc(namespace.sortedObjects(), func(w *object) bool { return !b.workloads[w] && selects(w) }) {
 			b.mark(o, b.replacement[workload])
 		}

@@ -131,7 +131,7 @@ func (d *dependencySet) addReferences(o *object) {
 	if text(o, "roleRef", "kind") == "ClusterRole" && text(o, "roleRef", "name") == "cluster-admin" {
 		d.groups["*"] = true
 	}
-	if isWorkload(o) && text(podOf(o), "spec", "priorityClassName") == "" {
+	if isWorkload(o) && text(podTemplate(o), "spec", "priorityClassName") == "" {
 		d.usesDefault[kindPriorityClass] = true
 	}
 	if refOf(o).Kind == kindIngress && text(o, "spec", "ingressClassName") == "" {

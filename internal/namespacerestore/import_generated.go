@@ -13,7 +13,7 @@ import (
 var creatorKinds = map[string][]string{
 	kindPod:               {kindReplicaSet, kindReplicationController, kindStatefulSet, kindDaemonSet, kindJob},
 	kindReplicaSet:        {kindDeployment},
-	kindJob:               {kindScheduledJob},
+	kindJob:               {kindCronJob},
 	kindRevision:          {kindStatefulSet, kindDaemonSet},
 	kindPodGroup:          {kindJob},
 	kindCompositePodGroup: {kindJob},

@@ -197,7 +197,7 @@ func (c *Cluster) writeRecord(ctx context.Context, namespace *object, kind recor
 // writeRecords stores a record for the object of each step.
 func (c *Cluster) writeRecords(ctx context.Context, namespace *object, kind recordType, steps []*Step) error {
 	activity := "recording the objects of namespace " + namespace.GetName()
-	return concurrently(ctx, activity, steps, func(ctx context.Context, s *Step) error {
+	return inParallel(ctx, c, activity, steps, func(ctx context.Context, s *Step) error {
 		content := s.saved
 		if kind == recordCopied {
 			content = copyRecord(s.saved)
@@ -238,7 +238,7 @@ func (c *Cluster) deleteSelected(ctx context.Context, activity string, client dy
 	if err != nil {
 		return 0, err
 	}
-	return len(list.Items), concurrently(ctx, activity, list.Items, func(ctx context.Context, o object) error {
+	return len(list.Items), inParallel(ctx, c, activity, list.Items, func(ctx context.Context, o object) error {
 		if err := client.Delete(ctx, o.GetName(), metav1.DeleteOptions{}); !apierrors.IsNotFound(err) {
 			return err
 		}

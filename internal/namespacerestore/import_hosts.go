@@ -72,7 +72,7 @@ func (p *importPlanner) checkPodRanges(s *Step) {
 // convertHostName handles a workload that names a host which has not joined. Kubernetes deletes a pod that is bound to a
 // missing node, so a pod gets an affinity instead, and waits.
 func (p *importPlanner) convertHostName(s *Step) {
-	pod := podOf(s.saved)
+	pod := podTemplate(s.saved)
 	if host := text(pod, "spec", "nodeSelector", corev1.LabelHostname); host != "" && !p.nodes[host] {
 		s.Note = appendClause(s.Note, "it runs only on host "+host+", which has not joined")
 	}

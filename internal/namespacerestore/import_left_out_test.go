@@ -5,6 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/dynamic"
 
 	"github.com/tripod-cluster/tripod/internal/sitedns"
 )
@@ -64,4 +69,25 @@ func TestImportPlan_UnreadableTripodDNSIsAWarning(t *testing.T) {
 	if plan.Warnings() != 1 || !strings.Contains(plan.DNS.Unsupported[0], "`controld dns`") {
 		t.Errorf("got %d warnings and %q, want one that names the command", plan.Warnings(), plan.DNS)
 	}
+}
+
+// slowClient takes the interval of the progress lines to begin each request.
+type slowClient struct{ dynamic.Interface }
+
+func (c slowClient) Resource(resource schema.GroupVersionResource) dynamic.NamespaceableResourceInterface {
+	<-time.After(progressInterval)
+	return c.Interface.Resource(resource)
+}
+
+func TestImport_ShowsProgressWhileItWritesRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newImportRig(t)
+		var lines []string
+		r.target.ShowProgress = func(line string) { lines = append(lines, line) }
+		r.target.Client = slowClient{r.api}
+		must(t, r.runImport(t))
+		if !strings.Contains(fmt.Sprint(lines), "recording the objects of namespace shop") {
+			t.Errorf("got the progress %q, want a line about the records", lines)
+		}
+	})
 }

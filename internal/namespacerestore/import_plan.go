@@ -255,7 +255,7 @@ func (p *importPlanner) findRunning(plan *Plan) string {
 		if s.Action != Hold || o == nil || !isWorkload(o) || hasFinished(o) {
 			continue
 		}
-		isScheduled := s.Kind == kindScheduledJob && field(o, "spec", "suspend") != true
+		isScheduled := s.Kind == kindCronJob && field(o, "spec", "suspend") != true
 		if isScheduled || number(o, "spec", "replicas") > 0 || number(o, "status", "currentNumberScheduled") > 0 {
 			return s.Ref.String()
 		}

@@ -200,19 +200,6 @@ func selectorMatches(selector map[string]any, o *object) bool {
 	return selector == nil || anySelectorMatches([]map[string]any{selector}, o)
 }
 
-// podOf returns the pod that a built-in workload runs, without copying it. It is empty for other objects.
-func podOf(o *object) *object {
-	switch kind := refOf(o).Kind; {
-	case kind == kindPod:
-		return o
-	case kind == kindScheduledJob:
-		return &object{Object: section(o, "spec", "jobTemplate", "spec", "template")}
-	case isWorkload(o):
-		return &object{Object: section(o, "spec", "template")}
-	}
-	return &object{}
-}
-
 func isWorkload(o *object) bool { return ruleFor(o).phase == phaseWorkloads }
 
 // serviceAccountsOf returns the ServiceAccounts among the subjects of a binding, in any of their three notations. A key

@@ -112,7 +112,7 @@ func (c *Cluster) restoreRecords(ctx context.Context, plan *Plan) error {
 			return err
 		}
 		missing := slices.DeleteFunc(slices.Clone(objects), func(o *object) bool { return existing[idOf(o)] != nil })
-		err = concurrently(ctx, "restoring the import's records", missing, func(ctx context.Context, o *object) error {
+		err = inParallel(ctx, c, "restoring the import's records", missing, func(ctx context.Context, o *object) error {
 			return c.writeRecord(ctx, namespace, kind, o)
 		})
 		if err != nil {

@@ -32,7 +32,6 @@ const (
 	kindIngressClass       = "IngressClass.networking.k8s.io"
 	kindVolume             = "PersistentVolume"
 	kindNode               = "Node"
-	kindScheduledJob       = "CronJob.batch"
 	kindIngress            = "Ingress.networking.k8s.io"
 	kindEndpointSlice      = "EndpointSlice.discovery.k8s.io"
 	kindResourceClaim      = "ResourceClaim.resource.k8s.io"

@@ -192,7 +192,7 @@ func (c *Cluster) Start(ctx context.Context, plan *StartPlan, progress Progress)
 		if stage != stageResources && stage != stageLast {
 			continue
 		}
-		err := concurrently(ctx, "setting owners", slices.Collect(maps.Values(plan.dependents)), func(ctx context.Context, dependent *object) error {
+		err := inParallel(ctx, c, "setting owners", slices.Collect(maps.Values(plan.dependents)), func(ctx context.Context, dependent *object) error {
 			if err := retry.OnError(metadataBackoff, isTemporary, func() error { return c.addOwners(ctx, dependent) }); err != nil {
 				return fmt.Errorf("set the owners of %s: %w", refOf(dependent), err)
 			}
@@ -225,7 +225,7 @@ func (c *Cluster) Start(ctx context.Context, plan *StartPlan, progress Progress)
 // completeFieldManagers repeats restoreMetadata, because the API ignores the field managers of another API version while
 // the conversion webhook is down.
 func (c *Cluster) completeFieldManagers(ctx context.Context, steps []*Step) error {
-	return concurrently(ctx, "completing field managers", steps, func(ctx context.Context, s *Step) error {
+	return inParallel(ctx, c, "completing field managers", steps, func(ctx context.Context, s *Step) error {
 		err := retry.OnError(metadataBackoff, isTemporary, func() error {
 			live, err := c.lookUp(ctx, s.saved)
 			if err != nil || live == nil || !isUnfinished(live) {

@@ -99,7 +99,7 @@ func (p *importPlanner) classesOfTemplates(o *object) (classes []*object) {
 	for _, template := range items(o, "spec", "volumeClaimTemplates") {
 		names = append(names, classOf(&object{Object: template}))
 	}
-	for _, volume := range items(podOf(o), "spec", "volumes") {
+	for _, volume := range items(podTemplate(o), "spec", "volumes") {
 		names = append(names, classOf(&object{Object: section(&object{Object: volume}, "ephemeral", "volumeClaimTemplate")}))
 	}
 	if !isKubernetesGroup(o.GroupVersionKind().Group) {
