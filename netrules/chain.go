@@ -11,11 +11,30 @@ import (
 // CountRules returns the number of rules in a chain, or 0 if the chain does not exist. It uses the network namespace of
 // the calling thread.
 func CountRules(f Family, table, chain string) (int, error) {
-	c, err := dialNetfilter()
+	counts, err := CountRulesPerChain(f, table, []string{chain})
 	if err != nil {
 		return 0, err
 	}
+	return counts[0], nil
+}
+
+// CountRulesPerChain is CountRules for several chains. It opens only one socket, which costs more than a count.
+func CountRulesPerChain(f Family, table string, chains []string) ([]int, error) {
+	c, err := dialNetfilter()
+	if err != nil {
+		return nil, err
+	}
 	defer c.close() //nolint:errcheck // The socket was only used for reading.
+	counts := make([]int, len(chains))
+	for i, chain := range chains {
+		if counts[i], err = c.countRules(f, table, chain); err != nil {
+			return nil, err
+		}
+	}
+	return counts, nil
+}
+
+func (c *conn) countRules(f Family, table, chain string) (int, error) {
 	for {
 		rules, err := c.listRules(f, chainKey{table, chain})
 		if err == nil {

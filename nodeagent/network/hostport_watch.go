@@ -38,10 +38,8 @@ func (n *Network) hostPortsChanged() bool {
 		for _, shared := range sharedHostPortRules {
 			chains = append(chains, shared.chain)
 		}
-		for _, chain := range chains {
-			count, err := netrules.CountRules(f, "nat", chain)
-			fmt.Fprintln(&state, count, err)
-		}
+		counts, err := netrules.CountRulesPerChain(f, "nat", chains)
+		fmt.Fprintln(&state, counts, err)
 	}
 	changed := state.String() != w.state
 	w.state = state.String()
