@@ -62,7 +62,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	predictor := whatif.New(local, simulate, fencer, storage)
 	supply = artifacts.Open(local, applications, artifacts.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Fencing: fencer, Ceph: storage})
 	p.version = p.newMinorUpgrade(o.Options, applications, supply)
-	supply.Upgrades.Removals = p.version
+	supply.Upgrades.Removals, supply.Upgrades.CheckSpace = p.version, p.space.Memory.CheckSpace
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
 	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
 	p.status = status.New(local, all, p.leader.Status)

@@ -75,6 +75,8 @@ type Coordinator struct {
 	Removals interface {
 		CheckRemovals(ctx context.Context, target apisupport.Support) (health.Report, error)
 	}
+	// CheckSpace, if it is set, returns an error while the cluster refuses new objects, and so cannot replace evicted pods.
+	CheckSpace func() error
 	// Operations, if it is set, coordinates upgrades with the cluster's other operations.
 	Operations *operations.Registry
 	// SitePower, if it is set, lets Progress say that a power-off of the site holds the upgrade.
@@ -555,6 +557,7 @@ func (k *Coordinator) preflight(ctx context.Context, p Plan, members []Member, k
 			pods = podtable.ToPods(rows, (*podtable.Row).Partial)
 		}
 		problems, t.warnings = checkDrain(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
+		problems = append(problems, k.checkSpaceForReplacements()...)
 		t.warnings = append(t.warnings, k.simulateDrains(ctx, p, p.Hosts)...)
 	}
 	incompatible, err := k.checkVersions(ctx, p, members)

@@ -155,6 +155,14 @@ func TestDrain_EvictsOperatorManagedDatabase(t *testing.T) {
 	}
 }
 
+func TestPreflight_NoDrainWhileObjectsAreRefused(t *testing.T) {
+	c := newFakeClusterWithDatabase(t, Plan{Stage: Preflight})
+	c.coordinator.CheckSpace = func() error { return errors.New("the store is nearly full") }
+	if got := c.runSteps(4); c.evicted || !strings.Contains(strings.Join(got.Stopped, " "), "the store is nearly full") {
+		t.Errorf("got %+v and evicted=%t, want a failed check with the reason", got, c.evicted)
+	}
+}
+
 func TestCordon_IsLiftedOnlyIfTheUpgradeSetIt(t *testing.T) {
 	cordon := func(n *v1.Node) { n.Spec.Unschedulable = true }
 	releasedTaint := func(n *v1.Node) {

@@ -74,3 +74,14 @@ func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained 
 	slices.Sort(warnings)
 	return problems, warnings
 }
+
+// checkSpaceForReplacements fails before any host is changed, because each drain would wait for its evictions in vain.
+func (k *Coordinator) checkSpaceForReplacements() health.Report {
+	if k.CheckSpace == nil {
+		return nil
+	}
+	if err := k.CheckSpace(); err != nil {
+		return health.Report{health.CheckDrain.Fail("evicted pods would not be replaced, because "+err.Error(), "then try again")}
+	}
+	return nil
+}

@@ -110,6 +110,9 @@ func TestGuard_EvictionWaitsWhileNoPodCanBeCreated(t *testing.T) {
 		if createErr == nil && err != nil || createErr != nil && !apierrors.IsTooManyRequests(err) {
 			t.Errorf("with %d MiB in use: got %v for an eviction and %v for its replacement, want both or neither refused", live, err, createErr)
 		}
+		if err := p.Memory.CheckSpace(); (err == nil) != (createErr == nil) {
+			t.Errorf("with %d MiB in use: got %v from CheckSpace, but %v for a new pod", live, err, createErr)
+		}
 	}
 }
 

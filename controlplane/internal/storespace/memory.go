@@ -2,6 +2,7 @@ package storespace
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -161,6 +162,14 @@ func (c *collectionTrigger) collectIfDue(process Process, u usage) {
 		process.Collect()
 		c.notBefore = began.Add(collectionDutyCycle * time.Since(began))
 	}
+}
+
+// CheckSpace returns an error while new objects are refused.
+func (m *MemoryMonitor) CheckSpace() error {
+	if u := m.usage(); u.pressure() != noPressure {
+		return errors.New(u.refusal())
+	}
+	return nil
 }
 
 // Warnings reports that objects are refused, or soon will be.
