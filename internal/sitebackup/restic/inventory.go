@@ -111,7 +111,9 @@ func (s *scanner) visit(ctx context.Context, parent *os.File, name string) (long
 	if limit := int64(math.MaxInt64 / time.Second); stat.Mtime.Sec >= limit || stat.Mtime.Sec <= -limit {
 		e.Modified = &timestamp{Seconds: stat.Mtime.Sec, Nanoseconds: int64(stat.Mtime.Nsec)}
 	}
-	e.Flags = uint32(stat.Attributes & keptFlags)
+	if canSetFlags(uint32(stat.Mode)) {
+		e.Flags = uint32(stat.Attributes & keptFlags)
+	}
 	if e.LinkTo == nil && e.Xattrs == nil && e.Modified == nil && e.Flags == 0 {
 		return longestPath, nil
 	}

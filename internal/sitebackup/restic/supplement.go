@@ -56,6 +56,11 @@ type timestamp struct {
 	Nanoseconds int64 `json:"nanoseconds"`
 }
 
+// canSetFlags reports whether FS_IOC_SETFLAGS works for a type of file. On ext4, the other types still inherit nodump.
+func canSetFlags(mode uint32) bool {
+	return mode&unix.S_IFMT == unix.S_IFREG || mode&unix.S_IFMT == unix.S_IFDIR
+}
+
 // isMangledByRestic reports whether restic may store an attribute under another name. It replaces bytes that are not
 // UTF-8 with U+FFFD, so a restore takes all names with that character from the supplement.
 func isMangledByRestic(xattrName string) bool { return strings.ContainsRune(xattrName, utf8.RuneError) }

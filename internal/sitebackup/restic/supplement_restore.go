@@ -109,6 +109,35 @@ func (s supplementRestore) changeName(path string, change func(parent *os.File, 
 	return unix.UtimesNanoAt(int(parent.Fd()), ".", []unix.Timespec{stat.Atim, stat.Mtim}, 0)
 }
 
+// createName is like changeName for what only the supplement has. The parents of such a file in a live volume can have
+// been deleted or renamed before restic read them, so it creates those that are missing.
+func (s supplementRestore) createName(path string, create func(parent *os.File, name string) error) error {
+	err := s.changeName(path, create)
+	if !s.Live || !errors.Is(err, unix.ENOENT) {
+		return err
+	}
+	for end := range len(path) {
+		if path[end] != '/' {
+			continue
+		}
+		if err := s.changeName(path[:end], makeDirLikeParent); err != nil && !errors.Is(err, unix.EEXIST) {
+			return err
+		}
+	}
+	return s.changeName(path, create)
+}
+
+func makeDirLikeParent(parent *os.File, name string) error {
+	var stat unix.Stat_t
+	if err := unix.Fstat(int(parent.Fd()), &stat); err != nil {
+		return err
+	}
+	if err := unix.Mkdirat(int(parent.Fd()), name, 0o700); err != nil {
+		return err
+	}
+	return metadata{UID: stat.Uid, GID: stat.Gid, Mode: stat.Mode &^ unix.S_IFMT, Modified: stat.Mtim.Nano()}.apply(pathBelow(parent, name))
+}
+
 func removeEmptyDir(parent *os.File, name string) error {
 	return unix.Unlinkat(int(parent.Fd()), name, unix.AT_REMOVEDIR)
 }
@@ -122,7 +151,7 @@ func (s supplementRestore) moveDir(e entry) error {
 		return err
 	}
 	defer holder.Close()
-	err = s.changeName(string(e.Path), func(parent *os.File, name string) error {
+	err = s.createName(string(e.Path), func(parent *os.File, name string) error {
 		return unix.Renameat(int(holder.Fd()), name, int(parent.Fd()), name)
 	})
 	if err != nil {
@@ -144,7 +173,7 @@ func (s supplementRestore) unpackFile(e entry) error {
 	if s.packed == nil {
 		return errors.New("the snapshot has no packed data")
 	}
-	return s.changeName(string(e.Path), func(parent *os.File, name string) error {
+	return s.createName(string(e.Path), func(parent *os.File, name string) error {
 		file, err := openBelow(parent, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
 		if err != nil {
 			return err
@@ -209,7 +238,19 @@ func (s supplementRestore) setFlags(e entry) error {
 	if e.Flags == 0 {
 		return nil
 	}
-	file, err := openBelow(s.root, string(e.Path), unix.O_RDONLY)
+	parent, name, err := openParent(s.root, string(e.Path))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	var stat unix.Stat_t
+	if err := unix.Fstatat(int(parent.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return err
+	}
+	if !canSetFlags(stat.Mode) { // A pod has replaced a live file. Opening a device could have any effect on the host.
+		return nil
+	}
+	file, err := openBelow(parent, name, unix.O_RDONLY)
 	if err != nil {
 		return err
 	}

@@ -68,3 +68,15 @@ func TestBackupDir_ErrorKeepsItsCause(t *testing.T) {
 		t.Errorf("got %q, %v, want only the cause", causes, hasNames)
 	}
 }
+
+func TestRestoreDir_LiveVolumeWhoseDirectoriesWereDeletedAfterTheScan(t *testing.T) {
+	f, source, target := newFixture(t), t.TempDir(), t.TempDir()
+	shell(t, source, `mkdir -p tmp/job old; echo text >kept; echo data >tmp/job/image; truncate -s 17G tmp/job/image; ln tmp/job/image image
+		mkdir -p "old/$(for i in $(seq 400); do printf directory/; done)"`)
+	// restic still reaches the long path, through its open parent.
+	deleting := f.wrapped(t, `rm -r tmp; mv old new; exec "$restic" "$@"`)
+	data, _, err := deleting.BackupVolume(t.Context(), source, restic.VolumeOptions{Live: true})
+	must(t, err)
+	must(t, f.RestoreDir(t.Context(), data.Snapshot, "", target))
+	shell(t, target, `[ "$(cat kept)" = text ] && [ "$(head -c 4 image)" = data ] && [ "$(stat -c %s image)" = $((17 << 30)) ]`)
+}

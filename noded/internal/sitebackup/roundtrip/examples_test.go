@@ -75,6 +75,13 @@ func TestRestore_KeepsWhatResticCannotRepresent(t *testing.T) {
 		))
 		n.wantIdentical(t, v, n.backup(t, v))
 	})
+	n.withVolume(t, "special files that inherit nodump", "ext4", 16*mib, func(t *testing.T, v *volume) {
+		must(t, v.addFlag(nil, flagNoDump))
+		must(t, v.write(path{"file"}, 1, 100))
+		must(t, v.mknod(path{"device"}, unix.S_IFCHR))
+		must(t, v.at(path{"link"}, func(name string) error { return unix.Symlink("file", name) }))
+		n.wantIdentical(t, v, n.backup(t, v))
+	})
 }
 
 func TestBackup_SkipsOnlyFilesThatCannotHaveChanged(t *testing.T) {
