@@ -68,6 +68,20 @@ func OpenRoot(device uint64) (*Root, error) {
 	return nil, nil
 }
 
+// Clone opens the root through a new, detached mount, which does not keep the existing mounts from being unmounted.
+func (r Root) Clone() (*Root, error) {
+	tree, err := unix.OpenTree(int(r.Fd()), "", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_EMPTY_PATH)
+	if err != nil {
+		return nil, fmt.Errorf("clone the mount %s: %w", r.Name(), err)
+	}
+	defer unix.Close(tree)
+	dir, err := unix.Openat(tree, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("open the clone of the mount %s: %w", r.Name(), err)
+	}
+	return &Root{File: os.NewFile(uintptr(dir), r.Name()), Device: r.Device}, nil
+}
+
 // Verify checks that the open directory is on the device. After an unmount, the path of a mount point leads to the
 // host's own file system, and freezing that would hang the host.
 func (r Root) Verify() error {

@@ -80,7 +80,7 @@ func (d *Driver) capture(ctx context.Context, g *group, req sitebackup.CaptureRe
 	}
 	if req.AfterThaw != nil && !live {
 		req.AfterThaw()
-		if err := g.closeHookGuard(); err != nil { // It would keep the pods from unmounting their volumes during the upload.
+		if err := g.closeHookGuard(); err != nil { // It would keep the devices in use during the upload.
 			return c, err
 		}
 	}
@@ -138,9 +138,15 @@ func freezeTargets(inUse []*volume) (roots []*blockdev.Root, pausePods bool) {
 func (d *Driver) startHookGuard(ctx context.Context, g *group, guarded []*blockdev.Root) (err error) {
 	var roots []*blockdev.Root
 	for _, v := range g.volumes {
-		if v.root != nil && !slices.Contains(guarded, v.root) {
-			roots = append(roots, v.root)
+		if v.root == nil || slices.Contains(guarded, v.root) {
+			continue
 		}
+		root, err := v.root.Clone() // With a live volume, the process lasts for the upload, during which the pod may end.
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		roots = append(roots, root)
 	}
 	if len(roots) > 0 {
 		g.hookGuard, err = freeze.Start(ctx, d.dir, roots, d.systemdScope, d.log)

@@ -221,6 +221,18 @@ func TestCapture_ThawsWhatOnlyAHookFroze(t *testing.T) {
 	}
 }
 
+func TestCapture_PodCanUnmountALiveVolumeDuringTheUpload(t *testing.T) {
+	f, req := newFixture(t, "ext4"), request("v")
+	dir := f.createAndUse("v", "ext4")
+	check(t, writeData(dir, "live"))
+	req.Volumes[0].Live = true
+	req.BeforeFreeze = func(context.Context) error { return nil }
+	c := f.mustCapture(req)
+	check(t, unix.Unmount(dir, 0))
+	check(t, unix.Mount("none", dir, "tmpfs", 0, "")) // The fixture unmounts the directory.
+	wantData(t, c.Views[0].Path, "live")
+}
+
 func TestCapture_CopiesOnlyBlocksInUse(t *testing.T) {
 	f, req := newFixture(t, "ext4"), request("v")
 	path, content := f.createAndUse("v", "ext4"), strings.Repeat("data", mib/2+1)
