@@ -116,9 +116,20 @@ func (p *Process) receive(ctx context.Context) error {
 	}
 }
 
+// pausing admits one call of During with pods at a time, because the first to finish would resume a pod under the other.
+var pausing = make(chan struct{}, 1)
+
 // During freezes the containers in the pods' cgroups and then the file systems, calls work, and thaws them. It succeeds
 // only if everything stayed frozen until work returned.
 func (p *Process) During(ctx context.Context, pods []string, timeout time.Duration, work func(context.Context) error) (err error) {
+	if len(pods) > 0 {
+		select {
+		case pausing <- struct{}{}:
+			defer func() { <-pausing }()
+		case <-ctx.Done():
+			return errors.Join(context.Cause(ctx), p.Close())
+		}
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.Close())

@@ -223,6 +223,17 @@ func TestDuring_PausesContainersAndKeepsFencing(t *testing.T) {
 			check(t, pod.thaw())
 			wantStopped("at the end", false)
 
+			// The jobs of a pod's local and Ceph volumes run together, and the first to finish would resume it under the other.
+			second := startProcess(t)
+			check(t, startProcess(t).During(t.Context(), pods, time.Minute, func(ctx context.Context) error {
+				ctx, cancel := context.WithTimeout(ctx, time.Second)
+				defer cancel()
+				if err := second.During(ctx, pods, time.Minute, noWork); !errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("got %v for a second pause, want it to wait for the first", err)
+				}
+				return nil
+			}))
+
 			err := startProcess(t).During(t.Context(), pods, time.Minute, func(context.Context) error { newCgroup(t, string(pod)); return nil })
 			if err == nil || !strings.Contains(err.Error(), "a container started") {
 				t.Errorf("got %v, want the new container noticed", err)
