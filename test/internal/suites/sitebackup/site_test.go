@@ -59,7 +59,7 @@ func (s site) restoreSite(t *testing.T, d destination) {
 	s.operator.Run(t, "cd /var/lib/controld; mkdir -p supply .restore-killed/data; mountpoint -q supply || mount --bind supply supply")
 	restore := "umask 077; controld backup restore " + s.sets(t)[0].ID + " --site --yes --vip $NET.9 --recovery-key " + recoveryKey
 	s.operator.Run(t, restore+" --dry-run; test ! -e /var/lib/controld/peer.json")
-	t.Log(s.operator.Run(t, restore+" 2>&1", "--take-over", "If it sets volumeName"))
+	t.Log(s.operator.Run(t, restore+" 2>&1", "--take-over"))
 	s.operator.AwaitEqual(t, "find /var/lib/controld -maxdepth 1 -name '.restore-*'", "")
 	s.worker.JoinNode(t, s.operator)
 	s.operator.Await(t, "kubectl label node "+s.worker.Name()+" "+dataLabel)
