@@ -111,7 +111,8 @@ until you repeat the restore or delete them.`,
   controld backup cancel --restores`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			plan := cli.Plan{Effects: "This stops the running backup or verification, or withdraws the repetition of the last backup."}
+			plan := cli.Plan{Effects: "This stops the running backup or verification, or withdraws the repetition of the last backup. " +
+				"Volumes whose PVCs were deleted during a backup are then deleted without being saved."}
 			if restores {
 				plan.Effects = "This stops all running restores of volumes. Their PVCs stay Pending."
 			}
