@@ -23,23 +23,35 @@ func isGood(set sitebackup.SetInfo, v sitebackup.Volume) bool {
 
 func hasBase(repository, base string) bool { return strings.HasPrefix(repository, base+"-") }
 
+// lacksOnlyHosts reports whether a set would be complete with the configuration files of all hosts.
+func lacksOnlyHosts(set sitebackup.SetInfo) bool {
+	hasFailed := func(v sitebackup.Volume) bool { return v.Outcome == sitebackup.Failed }
+	return set.State == sitebackup.Partial && len(set.MissingHosts) > 0 && len(set.MissingSupply) == 0 && !slices.ContainsFunc(set.Volumes, hasFailed)
+}
+
 // expired returns the sets that retention deletes. sets is ordered from the newest. Partial and damaged sets never
-// displace a complete one.
+// displace a complete one. Those that lack only configuration files are counted apart, because one unreadable file can make
+// all sets of a site partial.
 func expired(sets []sitebackup.SetInfo, keep int, existing []*volume, restores map[string]sitebackup.Restore) (ids []string) {
 	needsSet, hasCopy := map[string]bool{}, map[string]bool{}
 	for _, v := range existing {
 		needsSet[v.UID] = v.Outcome != sitebackup.Excluded
 	}
-	var complete, others int
+	var complete, withoutHosts, others int
 	for _, set := range sets {
 		if isUnreadable(set) {
 			continue
 		}
 		retained := complete < keep
-		if set.State == sitebackup.Complete {
+		switch {
+		case set.State == sitebackup.Complete:
 			complete++
-		} else if others++; others > keep {
-			retained = false
+		case lacksOnlyHosts(set):
+			withoutHosts++
+			retained = retained && withoutHosts <= keep
+		default:
+			others++
+			retained = retained && others <= keep
 		}
 		for _, v := range set.Volumes {
 			// The newest copy stays even if its repository is damaged, because most of it may be readable.

@@ -10,9 +10,10 @@ import (
 
 func TestExpired_KeepsTwoCompleteSetsAndWhatIsNeeded(t *testing.T) {
 	// Each letter is a set, newest first: complete, partial, damaged, unreadable, being restored, or partial with the volume.
-	// An x has the volume in a damaged repository.
+	// An x has the volume in a damaged repository, and an h lacks only a host's configuration.
 	for history, want := range map[string]string{
 		"cccc": "23", "ppppcc": "23", "cddd": "3", "ccpd": "23", "ccu": "", "cccr": "2", "ppvv": "3", "ppxx": "3", "ppxxv": "3", "vpx": "2",
+		"pphhh": "4", "hhhcc": "2", "cch": "2",
 	} {
 		var sets []sitebackup.SetInfo
 		restores := map[string]sitebackup.Restore{}
@@ -21,6 +22,8 @@ func TestExpired_KeepsTwoCompleteSetsAndWhatIsNeeded(t *testing.T) {
 			switch letter {
 			case 'c':
 				set.State = sitebackup.Complete
+			case 'h':
+				set.MissingHosts = map[string]string{"n1": "the node is down"}
 			case 'd':
 				set.State = sitebackup.Damaged
 			case 'u':
