@@ -28,11 +28,14 @@ type Holds struct {
 	runs Runs
 	// listing holds every volume from before a backup lists the PVCs until it has stored their holds.
 	listing atomic.Bool
+	// noDestination is set if this peer runs no backups, and so never releases the holds of an interrupted one.
+	noDestination bool
 }
 
 // NewHolds returns the holds in a peer's store.
 func NewHolds(p *feature.Peer) *Holds {
-	return &Holds{runs: Runs{Records: p.Records, ClusterID: p.Raft.ClusterID}}
+	runs := Runs{Records: p.Records, ClusterID: p.Raft.ClusterID}
+	return &Holds{runs: runs, noDestination: !p.Config.HasBackupDestination() || p.Identity.Alone}
 }
 
 // Keeps reports whether the data of a PV must stay for now. The caller has found that its PVC is gone.
@@ -52,7 +55,7 @@ func (h *Holds) Keeps(pv *corev1.PersistentVolume) (bool, error) {
 
 func (h *Holds) applies(hold sitebackup.Hold, pv *corev1.PersistentVolume) bool {
 	released := hold.Since
-	if changed := pv.Status.LastPhaseTransitionTime; changed != nil && changed.After(released) {
+	if changed := pv.Status.LastPhaseTransitionTime; changed != nil && changed.After(released) && !h.noDestination {
 		released = changed.Time
 	}
 	return hold.Cluster == h.runs.cluster() && time.Since(released).Abs() < maxHold

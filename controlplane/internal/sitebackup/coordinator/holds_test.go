@@ -32,6 +32,11 @@ func TestHolds_EndInTimeByCancellationAndInAnotherCluster(t *testing.T) {
 		wantEqual(t, "kept after "+age.String(), f.holds.applies(old, pv), want)
 	}
 
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: time.Now()}
+	withoutDestination := &Holds{runs: f.runs, noDestination: true}
+	wantEqual(t, "kept by a recent hold without a destination", keeps(withoutDestination, pv), true)
+	wantEqual(t, "kept by an old hold without a destination", withoutDestination.applies(old, pv), false)
+
 	result, err := f.cancel(t.Context(), hostapi.None{})
 	must(t, err)
 	wantEqual(t, "released, and kept after a cancellation", [2]bool{result.VolumesReleased, keeps(f.holds, pv)}, [2]bool{true, false})
