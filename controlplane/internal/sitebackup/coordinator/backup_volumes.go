@@ -145,7 +145,7 @@ func (b *backupRun) saveGroup(ctx context.Context, g group) error {
 		}
 		jobs = append(jobs, &startedJob{plannedJob: planned, request: request})
 	}
-	b.runTogether(ctx, jobs, g.nodes())
+	b.runTogether(ctx, jobs, g)
 	after, err := b.source.nodesAndPods()
 	if err != nil {
 		return err
@@ -179,8 +179,8 @@ func (b *backupRun) newRequest(ctx context.Context, job *plannedJob) (_ *sitebac
 }
 
 // runTogether runs the jobs of a group. If one fails before the last post hook has ended, the others fail with it.
-func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, nodes []string) {
-	shared, tokens := b.barriers.join(nodes)
+func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, g group) {
+	shared, tokens := b.barriers.join(g.nodes())
 	var all sync.WaitGroup
 	for i, job := range jobs {
 		if len(jobs) > 1 {
@@ -199,10 +199,14 @@ func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, nodes [
 	}
 	all.Wait()
 	first := slices.Index(tokens, shared.failedToken)
+	if first >= 0 && shared.passed == 0 && len(jobs[first].volumes) == 0 && !errors.Is(shared.failure, sitebackup.ErrDisturbed) {
+		// The node has only just gone down, or its release knows no jobs without volumes.
+		g.skipHooksOn(jobs[first].node, shared.failure)
+	}
 	for i, job := range jobs {
 		switch {
 		case first < 0 || i == first || job.err == nil:
-		case shared.passed == 0 && len(jobs[first].volumes) > 0: // No hook has run, so the rest can be saved without those volumes.
+		case shared.passed == 0: // No hook has run, so the rest can be saved without that job.
 			job.err = fmt.Errorf("the job of %s failed: %w", jobs[first], sitebackup.ErrDisturbed)
 		case errors.Is(shared.failure, restic.ErrDamaged): // That is about another repository.
 			job.err = fmt.Errorf("the job of %s failed", jobs[first])

@@ -64,3 +64,47 @@ func TestBarriers_AdmitOnlyTheJobsNodeAndShareWarnings(t *testing.T) {
 	must(t, err)
 	wantEqual(t, "warnings", fmt.Sprint(result.Warnings), "[skipped on n1]")
 }
+
+// failingHookJob fails the job without volumes after some rounds of the barrier.
+type failingHookJob struct {
+	*cephSite
+	rounds int
+}
+
+func (s failingHookJob) RunJob(ctx context.Context, node string, job sitebackup.Job, _ func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
+	for round := 0; round < barrierRounds && job.Backup.Barrier != ""; round++ {
+		if len(job.Backup.Volumes) == 0 && round == s.rounds {
+			return nil, errors.New("the hook job broke")
+		}
+		if _, err := s.barriers.serve(hostapi.WithCallingNode(ctx, node), sitebackup.BarrierRequest{Token: job.Backup.Barrier}); err != nil {
+			return nil, err
+		}
+	}
+	return []sitebackup.VolumeResult{{Outcome: sitebackup.Failed, Reason: "the job reached its upload"}}, nil
+}
+
+func TestSaveVolumes_SkipsTheHooksOfANodeThatCannotBeginThem(t *testing.T) {
+	for name, c := range map[string]struct {
+		rounds       int
+		reason, note string
+	}{
+		"the node refuses the job": {reason: "the job reached its upload", note: "node n2 cannot run them (the hook job broke)"},
+		"a pre hook fails":         {rounds: 1, reason: "the job of node n2 failed: the hook job broke"},
+	} {
+		s := newCephSite(t, "a")
+		s.in.addCephClient("n2", corev1.ConditionTrue)
+		s.in.claims[0].Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
+		for _, node := range []string{"n1", "n2"} {
+			pod := newPod("on-"+node, "a")
+			pod.Annotations = map[string]string{"pre" + sitebackup.HookDomain + "command": "lock"}
+			pod.Spec.NodeName, pod.Status.Phase = node, corev1.PodRunning
+			s.in.pods = append(s.in.pods, podtable.FromPod(pod))
+		}
+		volumes, opened := s.in.volumes(), session{Catalog: s.Catalog, executor: failingHookJob{cephSite: s, rounds: c.rounds}}
+		b := &backupRun{coordinator: s.coordinator, session: opened, progress: &progress{}}
+		must(t, b.saveVolumes(t.Context(), volumes))
+		wantEqual(t, name+": reason", volumes[0].Reason, c.reason)
+		wantEqual(t, name+": has a note", len(volumes[0].notes) > 0, c.note != "")
+		wantText(t, volumes[0].notes, c.note)
+	}
+}

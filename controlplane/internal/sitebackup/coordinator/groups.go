@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -34,7 +36,7 @@ func (in inventory) groupOf(first *volume, candidates []*volume) group {
 				continue
 			}
 			hasHooks := sitebackup.HasHooks(pod.Annotations)
-			if pod.NodeName != member.Node && (!hasHooks || !in.isUp(pod.NodeName)) {
+			if pod.NodeName != member.Node && (!hasHooks || in.checkHookNode(member, pod.NodeName) != nil) {
 				continue
 			}
 			if !slices.Contains(g.pods, pod) {
@@ -51,6 +53,24 @@ func (in inventory) groupOf(first *volume, candidates []*volume) group {
 }
 
 func (in inventory) isUp(node string) bool { return in.nodes[node] != nil && !isDown(in.nodes[node]) }
+
+// checkHookNode says why a volume is saved without the hooks of its pods on another node than its own.
+func (in inventory) checkHookNode(v *volume, node string) error {
+	if !in.isUp(node) {
+		return errors.New("its node is down")
+	}
+	return v.hookNodeErrors[node]
+}
+
+// skipHooksOn keeps a node out of the next attempts for the group's volumes.
+func (g group) skipHooksOn(node string, cause error) {
+	for _, v := range g.volumes {
+		if v.hookNodeErrors == nil {
+			v.hookNodeErrors = map[string]error{}
+		}
+		v.hookNodeErrors[node] = fmt.Errorf("node %s cannot run them (%w): check that its noded is running and up to date", node, cause)
+	}
+}
 
 // jobs splits a group. The first job on each node runs the hooks of all its pods.
 func (g group) jobs() (jobs []*plannedJob) {
@@ -108,8 +128,10 @@ func (in inventory) hookNotes(v *volume) (notes []string) {
 			continue
 		}
 		name := pod.Namespace + "/" + pod.Name
-		if pod.NodeName != "" && pod.NodeName != v.Node && !in.isUp(pod.NodeName) && sitebackup.HasHooks(pod.Annotations) {
-			notes = append(notes, "the hooks of pod "+name+" were skipped, because its node is down")
+		if pod.NodeName != "" && pod.NodeName != v.Node && sitebackup.HasHooks(pod.Annotations) {
+			if err := in.checkHookNode(v, pod.NodeName); err != nil {
+				notes = append(notes, "the hooks of pod "+name+" were skipped, because "+err.Error())
+			}
 		}
 		if hasRestoreHooks(pod) {
 			notes = append(notes, "a restore does not run the Velero restore hooks of pod "+name+": run them yourself")

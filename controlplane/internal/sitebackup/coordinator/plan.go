@@ -40,6 +40,8 @@ type volume struct {
 	// attempts counts the volume's jobs. notes goes into the reason if the volume is saved.
 	attempts int
 	notes    []string
+	// hookNodeErrors has the nodes that could not begin to run the hooks of the volume's pods, with the reasons.
+	hookNodeErrors map[string]error
 }
 
 func (v *volume) leaveOut(outcome sitebackup.Outcome, reason string) {
