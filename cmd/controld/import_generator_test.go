@@ -411,7 +411,8 @@ func (s *oldSite) addAdmissionPolicy() {
 	kind, effect, actions := "ValidatingAdmissionPolicy", "validations: [{expression: 'false'}]", "validationActions: [Deny]"
 	if choose(s, "policy", "validating", "mutating") == "mutating" {
 		kind, actions = "MutatingAdmissionPolicy", ""
-		effect = "reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[]'}}]"
+		effect = `reinvocationPolicy: Never,
+			mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[JSONPatch{op: "add", path: "/tty", value: false}]'}}]`
 	}
 	parameters := s.add("v1 ConfigMap", choose(s, "parameters' namespace", "kube-system", s.applicationNamespace()), "data: {key: old}")
 	policy := s.add(admissionV1+kind, "", `spec: {paramKind: {apiVersion: v1, kind: ConfigMap}, %s, matchConstraints: {resourceRules: [
@@ -521,7 +522,8 @@ func (s *oldSite) addAddOnWorkload(namespace, image string, settings *oldObject)
 			namespace, service.GetName(), webhookFields),
 	}
 	for _, o := range objects {
-		o.as(addOnObject)
+		// With a disguise, the add-on would really be in the release that users' objects only name.
+		o.as(addOnObject).SetAnnotations(map[string]string{markerKey: "true"})
 	}
 	return objects
 }

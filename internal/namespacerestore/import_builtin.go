@@ -198,7 +198,8 @@ func (old oldCluster) findBuiltInObjects() *builtInObjects {
 	for _, o := range all {
 		b.mark(o, replacementByGroup(o))
 		b.mark(o, replacementByName(o))
-		if release := helmRelease(o); release.Name != "" && !isMixed[release] {
+		// A site's chart may wrap an add-on together with custom resources of other APIs, such as network policies.
+		if release := helmRelease(o); release.Name != "" && !isMixed[release] && isKubernetesGroup(o.GroupVersionKind().Group) {
 			b.mark(o, releases[release])
 		}
 		if b.workloads[o] {
