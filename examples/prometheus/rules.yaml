@@ -207,7 +207,7 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: "An application or one of its Jobs has failed."
+      summary: "An application or one of its workloads has failed."
       description: "Read the full error in `controld applications`, and correct the manifests or the package. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodAutoscalingFailing
     expr: max by (code, node) (tripod_health_warnings{code="autoscaling-failing"}) > 0
@@ -300,6 +300,13 @@ groups:
     annotations:
       summary: "Ceph is running out of space."
       description: "Delete volumes or snapshots, or run `controld storage disk add` for each host. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCephHealthUnknown
+    expr: max by (code, node) (tripod_health_warnings{code="ceph-health-unknown"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Ceph's health is not known."
+      description: "Run `ceph status` on a host with a monitor. If it answers, check the load of the peers and their network. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodCephUnavailable
     expr: max by (code, node) (tripod_health_warnings{code="ceph-unavailable"}) > 0
     for: 5m
