@@ -1,7 +1,10 @@
 package apiserver
 
 import (
+	"context"
 	"net/http"
+	"sync"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -16,6 +19,8 @@ const (
 	maxUnbudgetedBody = 64 << 10
 	// Large bodies may take one part in bodyBudgetDivisor of the memory, because a request holds many copies of its object.
 	bodyBudgetDivisor = 128
+	// maxBudgetedUpload is how long a request keeps its room while the client is still sending.
+	maxBudgetedUpload = 2 * time.Second
 )
 
 // queueLargeBodies returns a filter that makes a request with a large body wait until it fits into a share of memory, which
@@ -25,7 +30,8 @@ func queueLargeBodies(c *genericapiserver.Config, memory uint64) func(http.Handl
 	if memory == 0 {
 		return func(next http.Handler) http.Handler { return next }
 	}
-	budget := semaphore.NewWeighted(max(int64(memory/bodyBudgetDivisor), c.MaxRequestBodyBytes))
+	total := max(int64(memory/bodyBudgetDivisor), c.MaxRequestBodyBytes)
+	budget := &bodyBudget{all: semaphore.NewWeighted(total), perUser: max(total/2, c.MaxRequestBodyBytes), users: map[string]*userBudget{}}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			size := budgetedBodySize(r, c)
@@ -33,15 +39,85 @@ func queueLargeBodies(c *genericapiserver.Config, memory uint64) func(http.Handl
 				next.ServeHTTP(w, r)
 				return
 			}
-			if err := budget.Acquire(r.Context(), size); err != nil {
+			release, err := budget.admit(r, size, c.MaxRequestBodyBytes)
+			if err != nil {
 				busy := apierrors.NewTooManyRequests("too many large requests are running on this peer: send fewer at once", 1)
 				responsewriters.ErrorNegotiated(busy, c.Serializer, schema.GroupVersion{}, w, r)
 				return
 			}
-			defer budget.Release(size)
+			defer release()
 			next.ServeHTTP(w, r)
 		})
 	}
+}
+
+// A bodyBudget gives each user only a part of its bytes, so that one user's slow requests do not stall those of the others.
+type bodyBudget struct {
+	all     *semaphore.Weighted
+	perUser int64
+
+	mu    sync.Mutex
+	users map[string]*userBudget
+}
+
+type userBudget struct {
+	bytes    *semaphore.Weighted
+	requests int // running and waiting
+}
+
+// admit waits for room, and receives the body. A body that arrives slowly gives its room back, and waits again when it is
+// complete. Until then it takes only the bytes that were sent.
+func (b *bodyBudget) admit(r *http.Request, size, maxBytes int64) (release func(), err error) {
+	release, err = b.acquire(r.Context(), size)
+	if err != nil {
+		return nil, err
+	}
+	slow := time.AfterFunc(maxBudgetedUpload, release)
+	peekBody(r, maxBytes)
+	if slow.Stop() {
+		return release, nil
+	}
+	return b.acquire(r.Context(), size)
+}
+
+func (b *bodyBudget) acquire(ctx context.Context, size int64) (release func(), err error) {
+	name := ""
+	if user, ok := request.UserFrom(ctx); ok {
+		name = user.GetName()
+	}
+	own := b.addRequests(name, 1)
+	if err := own.Acquire(ctx, size); err != nil {
+		b.addRequests(name, -1)
+		return nil, err
+	}
+	releaseOwn := func() {
+		own.Release(size)
+		b.addRequests(name, -1)
+	}
+	if err := b.all.Acquire(ctx, size); err != nil {
+		releaseOwn()
+		return nil, err
+	}
+	return func() {
+		b.all.Release(size)
+		releaseOwn()
+	}, nil
+}
+
+// addRequests returns a user's part of the budget, which exists for as long as the user has requests.
+func (b *bodyBudget) addRequests(name string, n int) *semaphore.Weighted {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	user := b.users[name]
+	if user == nil {
+		user = &userBudget{bytes: semaphore.NewWeighted(b.perUser)}
+		b.users[name] = user
+	}
+	user.requests += n
+	if user.requests == 0 {
+		delete(b.users, name)
+	}
+	return user.bytes
 }
 
 // budgetedBodySize returns 0 for a small body, and for one that is not decoded, such as one that is proxied to a pod.

@@ -2,7 +2,9 @@ package apiserver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -10,7 +12,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -43,13 +47,21 @@ type budgetedRequest struct {
 	size        int
 	chunked     bool
 	subresource string
+	// user is a new one for each request if it is empty.
+	user string
+	// upload, if set, replaces the body.
+	upload io.Reader
 }
 
 func (s *budgetedServer) send(ctx context.Context, q budgetedRequest) *httptest.ResponseRecorder {
 	ctx = request.WithRequestInfo(ctx, &request.RequestInfo{IsResourceRequest: true, Subresource: q.subresource})
+	ctx = request.WithUser(ctx, &user.DefaultInfo{Name: cmp.Or(q.user, rand.Text())})
 	r, w := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", bytes.NewReader(make([]byte, q.size))), httptest.NewRecorder()
 	if q.chunked {
 		r.ContentLength = -1
+	}
+	if q.upload != nil {
+		r.Body = io.NopCloser(q.upload)
 	}
 	s.handler.ServeHTTP(w, r)
 	return w
@@ -62,6 +74,7 @@ func TestQueueLargeBodies_BoundsTheRunningBytes(t *testing.T) {
 		wantRunning int64
 	}{
 		"large":             {request: budgetedRequest{size: 1 << 20}, wantRunning: 8},
+		"large of one user": {request: budgetedRequest{size: 1 << 20, user: "a"}, wantRunning: 4},
 		"large and chunked": {request: budgetedRequest{size: 1 << 20, chunked: true}, wantRunning: 2},
 		"beyond the budget": {request: budgetedRequest{size: 9 << 20}, wantRunning: 2},
 		"small and chunked": {request: budgetedRequest{size: 100, chunked: true}, wantRunning: clients},
@@ -104,6 +117,33 @@ func TestQueueLargeBodies_OnlyLargeBodiesWait(t *testing.T) {
 		cancel()
 		if w := s.send(ctx, budgetedRequest{size: 1 << 20}); w.Code != http.StatusTooManyRequests {
 			t.Errorf("got the status %d for a request that ended in the queue, want 429", w.Code)
+		}
+	})
+}
+
+func TestQueueLargeBodies_StalledUploadsGiveTheirRoomBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newBudgetedServer()
+		defer close(s.finish)
+		var uploads []*io.PipeWriter
+		for range 8 {
+			body, upload := io.Pipe()
+			uploads = append(uploads, upload)
+			go s.send(t.Context(), budgetedRequest{size: 1 << 20, upload: body})
+		}
+		synctest.Wait()
+		go s.send(t.Context(), budgetedRequest{size: 1 << 20})
+		<-time.After(maxBudgetedUpload)
+		if synctest.Wait(); s.running.Load() != 1 {
+			t.Errorf("got %d running requests, want the one whose body has arrived", s.running.Load())
+		}
+		for _, upload := range uploads {
+			if err := upload.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if synctest.Wait(); s.running.Load() != 8 {
+			t.Errorf("got %d running requests after the uploads, want the 8 that fit", s.running.Load())
 		}
 	})
 }
