@@ -137,6 +137,10 @@ func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Pro
 		case s.Action == Update:
 			plan.Steps = append(plan.Steps, s)
 			continue
+		case s.Kind == kindQuota && s.writes() && isUnfinished(s.live): // An interrupted run may have postponed some of its limits.
+			s.Action, s.movedTo = Update, new(phaseFinalLimits)
+			plan.Steps = append(plan.Steps, s)
+			continue
 		case isUnfinished(s.live):
 			plan.unfinished = append(plan.unfinished, s.saved)
 		}

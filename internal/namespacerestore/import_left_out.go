@@ -67,6 +67,9 @@ func (p *importPlanner) readOwnObjects(ctx context.Context) error {
 				if kind == kindPriorityClass && field(o, "globalDefault") == true {
 					p.defaultPriority = o.GetName()
 				}
+				if kind == kindNamespace && p.isResident(o) {
+					p.residents = append(p.residents, &object{Object: o.Object})
+				}
 				if p.old.find(keyOf(o)) != nil {
 					p.own[keyOf(o)] = &object{Object: o.Object}
 				}

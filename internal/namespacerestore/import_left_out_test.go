@@ -91,3 +91,32 @@ func TestImport_ShowsProgressWhileItWritesRecords(t *testing.T) {
 		}
 	})
 }
+
+func TestWarnOfResidents_OnlyIfThePolicySelectsOne(t *testing.T) {
+	namespace := func(metadata string) *object {
+		return parseObject(t, "{apiVersion: v1, kind: Namespace, metadata: {"+metadata+"}}")
+	}
+	policy := parseObject(t, `{apiVersion: policy.networking.k8s.io/v1alpha2, kind: ClusterNetworkPolicy, metadata: {name: deny},
+		spec: {subject: {namespaces: {matchExpressions: [{key: open, operator: DoesNotExist}]}}}}`)
+	for _, c := range []struct {
+		metadata    string
+		wantWarning bool
+	}{
+		{metadata: "name: billing", wantWarning: true},
+		{metadata: "name: billing, labels: {open: a}"},
+		{metadata: "name: billing, labels: {" + importStateLabel + ": started}"},
+		{metadata: "name: kube-system"},
+		{metadata: "name: shop"},
+	} {
+		r := newImportRig(t)
+		must(t, r.target.ensure(t.Context(), namespace(c.metadata)))
+		old, _, err := r.old.readForImport(t.Context(), r.target, r.options)
+		must(t, err)
+		p, step := newImportPlanner(r.target, old, r.options), &Step{Ref: refOf(policy), Action: Create, saved: policy}
+		must(t, p.readOwnObjects(t.Context()))
+		p.convert(step)
+		if got := strings.Contains(step.Warning, "not imported"); got != c.wantWarning {
+			t.Errorf("%s: got the warning %q, want one: %t", c.metadata, step.Warning, c.wantWarning)
+		}
+	}
+}
