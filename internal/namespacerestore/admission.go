@@ -95,7 +95,7 @@ func (c *Cluster) planLimitRanges(plan *Plan) (admitted map[*Step]*object, err e
 }
 
 // planPodSecurity lowers the Namespace's level while pods are created that were admitted before it was set. The level of
-// a Namespace that no restore has written is never lowered below both its current and its saved value.
+// a Namespace that was not deleted is never lowered below both its current and its saved value, because it has users.
 func (p *Plan) planPodSecurity() error {
 	ref := Ref{kindNamespace, p.Namespace}
 	namespace, step := p.planner.result(ref), p.step(ref)
@@ -104,7 +104,7 @@ func (p *Plan) planPodSecurity() error {
 	}
 	labels := namespace.GetLabels()
 	var alternatives []map[string]string
-	isNewStep := step == nil && isUnfinished(namespace) && p.planner.options.selects(ref)
+	isNewStep := step == nil && isUnfinished(namespace) && !p.planner.namespaceSurvived() && p.planner.options.selects(ref)
 	if isNewStep { // An interrupted restore has set the level.
 		step = &Step{Ref: ref, Action: Revert, saved: p.planner.saved.objects[ref], live: namespace}
 	}
@@ -152,6 +152,9 @@ func (p *Plan) planPodSecurity() error {
 		step.interim = []interimWrite{{phaseBeforePods, lowered}, {phaseLimits, step.saved}}
 		if isNewStep {
 			p.Steps = append(p.Steps, step)
+		}
+		for _, s := range p.creations(kindRoleBinding) { // Their subjects could create privileged pods while the level is lower.
+			s.movedTo = new(max(s.phase(), phaseWebhooks))
 		}
 	}
 	return nil

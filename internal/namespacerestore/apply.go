@@ -20,6 +20,9 @@ import (
 
 const fieldManager = "controld-restore"
 
+// cleanupTimeout bounds the requests that put restrictions back, which an interrupt does not end.
+const cleanupTimeout = time.Minute
+
 // metadataBackoff lasts five seconds. Controllers update a new workload often, and each update is a conflict.
 var metadataBackoff = wait.Backoff{Steps: 10, Duration: 10 * time.Millisecond, Factor: 2}
 
@@ -28,6 +31,11 @@ var errChangedMeanwhile = errors.New("another client changed it during the resto
 // Apply executes a plan and records the result in each step. It calls progress when a step has ended, or begins to wait.
 func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Step, retrying bool)) (err error) {
 	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+		defer cancel()
+		if err != nil && plan.planner != nil { // An import could not raise its quotas again.
+			err = errors.Join(err, c.endInterimStates(ctx, plan))
+		}
 		for _, exemption := range plan.exemptions {
 			err = errors.Join(err, c.endExemption(ctx, plan, exemption))
 		}
@@ -80,7 +88,9 @@ func (c *Cluster) applyPhases(ctx context.Context, plan *Plan, progress Progress
 	var postponed []*Step
 	for current := range phaseNone {
 		steps := slices.DeleteFunc(slices.Clone(plan.Steps), func(s *Step) bool { return s.phase() != current })
-		steps = append(steps, plan.interimSteps(current)...)
+		for _, s := range plan.interimSteps(current) {
+			steps, s.parent.interimHasBegun = append(steps, s), true
+		}
 		if current == phaseAfterWorkloads {
 			steps = slices.Concat(postponed, steps)
 		}

@@ -1,6 +1,13 @@
 package namespacerestore
 
-import "slices"
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"k8s.io/client-go/util/retry"
+)
 
 // An interimWrite gives a restricting object other content for some phases, so that the saved objects can pass it.
 type interimWrite struct {
@@ -20,6 +27,27 @@ func (p *Plan) interimSteps(current phase) (steps []*Step) {
 		}
 	}
 	return steps
+}
+
+// endInterimStates gives raised quotas and a lowered Pod Security level their saved values after a restore has stopped early.
+func (c *Cluster) endInterimStates(ctx context.Context, plan *Plan) error {
+	var errs []error
+	for _, s := range plan.Steps {
+		if !s.interimHasBegun {
+			continue
+		}
+		err := retry.OnError(metadataBackoff, isTemporary, func() error {
+			live, err := c.lookUp(ctx, s.saved)
+			if err != nil || live == nil || !s.isInterimState(live) {
+				return err
+			}
+			return c.write(ctx, s)
+		})
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%q may still allow more than the snapshot does: %w: run the command again", s.Ref, err))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // isInterimState reports whether an object has content that the restore has given it, and that the step replaces.

@@ -47,6 +47,8 @@ type Step struct {
 	// movedTo, if set, replaces the phase of the object's kind.
 	movedTo *phase
 	interim []interimWrite
+	// interimHasBegun is set once one of these writes may have been sent.
+	interimHasBegun bool
 	// parent is set in the step for one of these interim writes.
 	parent *Step
 	// rejection is the clause of Warning about a failed dry run, and changesByAPI the clause of Note about the last write.

@@ -212,12 +212,11 @@ func (c *Cluster) awaitWebhooks(ctx context.Context, plan *Plan) error {
 	return ctx.Err()
 }
 
-// endExemption also runs after an interrupt.
 func (c *Cluster) endExemption(ctx context.Context, plan *Plan, e *webhookExemption) error {
 	if e.isEnded {
 		return nil
 	}
-	if err := c.exemptFrom(context.WithoutCancel(ctx), plan.Namespace, e.step.live, nil); err != nil {
+	if err := c.exemptFrom(ctx, plan.Namespace, e.step.live, nil); err != nil {
 		return fmt.Errorf("%q still skips this namespace: %w: run the command again, or remove its match condition %s", e.step.Ref, err, exemptionName)
 	}
 	e.isEnded = true

@@ -81,31 +81,86 @@ func TestRestore_ServiceKeepsWhatIsStillFree(t *testing.T) {
 	}
 }
 
-func TestRestore_PodOlderThanItsPodSecurityLevelReturnsAfterAnInterrupt(t *testing.T) {
-	c := sharedCluster(t)
-	self, pod := ref{Kind: "Namespace", Name: c.newNamespaceName()}, ref{Kind: "Pod", Name: "a"}
+const enforceLabel = "pod-security.kubernetes.io/enforce"
+
+func (c *cluster) setLabel(t *testing.T, namespace, key, value string) {
+	patch := fmt.Appendf(nil, `{"metadata": {"labels": {%q: %q}}}`, key, value)
+	_, err := c.resource(t, "Namespace", "").Patch(t.Context(), namespace, types.MergePatchType, patch, metav1.PatchOptions{})
+	must(t, err)
+}
+
+// savedWithOldPod saves a namespace whose privileged pod "a" is older than its level restricted.
+func (c *cluster) savedWithOldPod(t *testing.T) (self ref, snapshot *namespacerestore.State) {
+	self = ref{Kind: "Namespace", Name: c.newNamespaceName()}
 	c.createForTest(t, "", "{apiVersion: v1, kind: Namespace, metadata: {name: "+self.Name+"}}")
 	c.settle(t, self.Name)
 	must(t, c.create(t, parse(t, self.Name, "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostPID: true, containers: [{name: c, image: web}]}}")))
-	const label = "pod-security.kubernetes.io/enforce"
-	patch := []byte(`{"metadata": {"labels": {"` + label + `": "restricted"}}}`)
-	_, err := c.resource(t, self.Kind, "").Patch(t.Context(), self.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-	must(t, err)
-	snapshot := c.save(t, self.Name)
-	c.delete(t, "", self, background)
-	c.awaitGone(t, "", self)
+	must(t, c.create(t, parse(t, self.Name, `{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: tenant},
+		roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}, subjects: [{kind: User, name: tenant}]}`)))
+	c.setLabel(t, self.Name, enforceLabel, "restricted")
+	return self, c.save(t, self.Name)
+}
 
+// interruptAfter stops a restore when its first object of a kind has been written.
+func (c *cluster) interruptAfter(t *testing.T, snapshot *namespacerestore.State, kind string) {
+	t.Helper()
 	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
 	must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if err := api.Apply(ctx, plan, func(*namespacerestore.Step, bool) { cancel() }); err == nil {
-		t.Fatal("the restore succeeded, want it interrupted")
+	err = api.Apply(ctx, plan, func(step *namespacerestore.Step, _ bool) {
+		if step.Kind == kind && step.Done {
+			cancel()
+		}
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want the restore interrupted", err)
 	}
-	c.settle(t, self.Name)
+}
+
+func TestRestore_PodOlderThanItsPodSecurityLevelReturnsAfterAnInterrupt(t *testing.T) {
+	c := sharedCluster(t)
+	pod, binding := ref{Kind: "Pod", Name: "a"}, ref{Kind: "RoleBinding.rbac.authorization.k8s.io", Name: "tenant"}
+	for _, kind := range []string{"Namespace", "Pod"} {
+		self, snapshot := c.savedWithOldPod(t)
+		c.delete(t, "", self, background)
+		c.awaitGone(t, "", self)
+		c.interruptAfter(t, snapshot, kind)
+		if got := c.settle(t, self.Name); got[binding] != nil || got[self].GetLabels()[enforceLabel] != "restricted" {
+			t.Errorf("after the %s: got the binding %v and the labels %v, want none yet and the level restricted", kind, got[binding], got[self].GetLabels())
+		}
+		c.restore(t, snapshot)
+		if got := c.read(t, self.Name); got[pod] == nil || got[binding] == nil || got[self].GetLabels()[enforceLabel] != "restricted" {
+			t.Errorf("after the %s: got %v, want the pod, the binding and the level restricted", kind, got)
+		}
+	}
+}
+
+func TestRestore_RepeatDoesNotLowerTheLevelOfANamespaceInUse(t *testing.T) {
+	c := sharedCluster(t)
+	self, snapshot := c.savedWithOldPod(t)
+	pod := ref{Kind: "Pod", Name: "a"}
+	c.delete(t, self.Name, pod, background)
+	c.awaitGone(t, self.Name, pod)
+	c.setLabel(t, self.Name, enforceLabel, "baseline")
+	c.interruptAfter(t, snapshot, "Namespace")
 	c.restore(t, snapshot)
-	if got := c.read(t, self.Name); got[pod] == nil || got[self].GetLabels()[label] != "restricted" {
-		t.Errorf("got the pod %v and the labels %v, want the pod and the level restricted", got[pod], got[self].GetLabels())
+	if got := c.read(t, self.Name)[pod]; got != nil {
+		t.Errorf("got the pod %v, which neither the saved nor the current level admits", got)
+	}
+}
+
+func TestRestore_InterruptLeavesNoQuotaRaised(t *testing.T) {
+	c := sharedCluster(t)
+	name, snapshot, _ := c.savedNamespace(t, deployment("a"), deployment("b"), deployment("c"),
+		`{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {pods: "2", count/deployments.apps: "1"}}}`)
+	c.interruptAfter(t, snapshot, "Deployment.apps")
+	if got := field(c.settle(t, name)[ref{Kind: "ResourceQuota", Name: "q"}], "spec", "hard", "count/deployments.apps"); got != "1" {
+		t.Errorf("got the limit %v, want 1", got)
+	}
+	c.restore(t, snapshot)
+	if got := len(c.read(t, name).ofKind("Deployment.apps")); got != 3 {
+		t.Errorf("got %d Deployments after the repeat, want 3", got)
 	}
 }
 
