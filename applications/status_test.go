@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
@@ -42,8 +43,17 @@ func TestStatus_ReportsFailedJobs(t *testing.T) {
 func TestStatus_ReportsWorkloadsThatAreMissingOrHaveNoPods(t *testing.T) {
 	const refusal = "violates PodSecurity"
 	meta := metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "1"}
-	failedCreate := &v1.Event{ObjectMeta: meta, InvolvedObject: v1.ObjectReference{UID: "1"}, Reason: "FailedCreate", Message: refusal}
+	event := func(reason string, age time.Duration) *v1.Event {
+		at := metav1.NewTime(time.Now().Add(-age))
+		return &v1.Event{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: reason}, InvolvedObject: v1.ObjectReference{UID: "1"},
+			Reason: reason, Message: refusal, FirstTimestamp: at, LastTimestamp: at,
+		}
+	}
+	failedCreate := event("FailedCreate", 10*time.Minute)
 	replicaFailure := appsv1.DeploymentCondition{Type: appsv1.DeploymentReplicaFailure, Status: v1.ConditionTrue, Reason: "FailedCreate", Message: refusal}
+	recentFailure := replicaFailure
+	recentFailure.LastTransitionTime = metav1.NewTime(time.Now().Add(time.Hour)) // It stays recent on a slow machine.
 	for name, test := range map[string]struct {
 		group, kind string
 		live        []runtime.Object
@@ -60,6 +70,19 @@ func TestStatus_ReportsWorkloadsThatAreMissingOrHaveNoPods(t *testing.T) {
 		"refused StatefulSet": {group: "apps", kind: "StatefulSet", wantProblem: refusal, live: []runtime.Object{&appsv1.StatefulSet{ObjectMeta: meta}, failedCreate}},
 		"recovered StatefulSet": {group: "apps", kind: "StatefulSet", live: []runtime.Object{
 			&appsv1.StatefulSet{ObjectMeta: meta, Status: appsv1.StatefulSetStatus{Replicas: 1}}, failedCreate,
+		}},
+		"starting Deployment": {group: "apps", kind: "Deployment", live: []runtime.Object{
+			&appsv1.Deployment{ObjectMeta: meta, Status: appsv1.DeploymentStatus{Conditions: []appsv1.DeploymentCondition{recentFailure}}},
+		}},
+		"starting StatefulSet": {group: "apps", kind: "StatefulSet", live: []runtime.Object{
+			&appsv1.StatefulSet{ObjectMeta: meta}, event("FailedCreate", -time.Hour),
+		}},
+		"StatefulSet scaled to zero": {group: "apps", kind: "StatefulSet", live: []runtime.Object{
+			&appsv1.StatefulSet{ObjectMeta: meta, Spec: appsv1.StatefulSetSpec{Replicas: new(int32)}}, failedCreate,
+		}},
+		"recovered DaemonSet with a new node": {group: "apps", kind: "DaemonSet", live: []runtime.Object{
+			&appsv1.DaemonSet{ObjectMeta: meta, Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 3, CurrentNumberScheduled: 2}},
+			failedCreate, event("SuccessfulCreate", 5*time.Minute),
 		}},
 		"refused DaemonSet": {group: "apps", kind: "DaemonSet", wantProblem: refusal, live: []runtime.Object{
 			&appsv1.DaemonSet{ObjectMeta: meta, Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 3}}, failedCreate,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -63,7 +64,8 @@ func podCreationFailure(ctx context.Context, kube kubernetes.Interface, ref Ref)
 			return "", err
 		}
 		for _, c := range deployment.Status.Conditions {
-			if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue && c.Reason == failedCreateReason {
+			if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue && c.Reason == failedCreateReason &&
+				time.Since(c.LastTransitionTime.Time) >= minRefusalTime {
 				return cmp.Or(c.Message, c.Reason), nil
 			}
 		}
@@ -88,19 +90,32 @@ func podCreationFailure(ctx context.Context, kube kubernetes.Interface, ref Ref)
 	return "", nil
 }
 
-const failedCreateReason = "FailedCreate"
+const (
+	failedCreateReason     = "FailedCreate"
+	successfulCreateReason = "SuccessfulCreate"
+	// minRefusalTime leaves out the refusals of a normal start, such as those for a ServiceAccount that does not exist yet.
+	minRefusalTime = 30 * time.Second
+)
 
 // lastCreationFailure reads the Events of a workload that lacks pods, because only a Deployment has a condition for that.
+// Events outlast their cause, so a failure counts only if no pod was created after it.
 func lastCreationFailure(ctx context.Context, kube kubernetes.Interface, workload metav1.Object) (string, error) {
 	selector := metav1.ListOptions{FieldSelector: "involvedObject.uid=" + string(workload.GetUID())}
 	events, err := kube.CoreV1().Events(workload.GetNamespace()).List(ctx, selector)
 	if err != nil {
 		return "", err
 	}
-	failures := slices.DeleteFunc(events.Items, func(e corev1.Event) bool {
-		return e.Reason != failedCreateReason || e.InvolvedObject.UID != workload.GetUID()
+	own := slices.DeleteFunc(events.Items, func(e corev1.Event) bool { return e.InvolvedObject.UID != workload.GetUID() })
+	var lastCreation time.Time
+	for _, e := range own {
+		if e.Reason == successfulCreateReason && e.LastTimestamp.After(lastCreation) {
+			lastCreation = e.LastTimestamp.Time
+		}
+	}
+	failures := slices.DeleteFunc(own, func(e corev1.Event) bool {
+		return e.Reason != failedCreateReason || !e.LastTimestamp.After(lastCreation)
 	})
-	if len(failures) == 0 {
+	if !slices.ContainsFunc(failures, func(e corev1.Event) bool { return time.Since(e.FirstTimestamp.Time) >= minRefusalTime }) {
 		return "", nil
 	}
 	return slices.MaxFunc(failures, func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }).Message, nil
