@@ -31,3 +31,30 @@ func TestCheckDowngrade_RefusesReleaseWithoutFencingWhileEnabled(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckDowngrade_RefusesWhileTheUseOfAFeatureIsUnknown(t *testing.T) {
+	for _, c := range []struct {
+		failing, env        string
+		isPeer, wantRefused bool
+	}{
+		{failing: "fencing", isPeer: true, wantRefused: true},
+		{failing: "storage", isPeer: true, wantRefused: true},
+		{failing: "nothing", isPeer: true},
+		{failing: "fencing"},
+		{failing: "fencing", isPeer: true, env: "TRIPOD_SKIP_DOWNGRADE_CHECK=1"},
+	} {
+		root := t.TempDir()
+		if c.isPeer {
+			writeFile(t, root+"/peer.json", "{}")
+		}
+		writeFile(t, root+"/bin/controld", fmt.Sprintf("#!/bin/sh\n[ $1 != %s ] || exit 4\necho 'stateDir: %s'\n", c.failing, root))
+		writeFile(t, root+"/bin/dpkg-deb", "#!/bin/sh\ncase $3 in Package) echo controld ;; Tripod-Backup-Format) echo 1 ;; esac\n")
+		writeFile(t, root+"/bin/dpkg-query", "#!/bin/sh\necho 1\n") // the installed package's format
+		check := exec.Command("sh", "deb/check-downgrade")
+		check.Env, check.Stdin = append(strings.Fields(c.env), "PATH="+root+"/bin:/usr/bin:/bin"), strings.NewReader("earlier\n")
+		out, err := check.CombinedOutput()
+		if (err != nil) != c.wantRefused || strings.Contains(string(out), c.failing+` status" failed`) != c.wantRefused {
+			t.Errorf("%+v: got %v\n%s", c, err, out)
+		}
+	}
+}

@@ -40,7 +40,7 @@ func TestPreinst_RefusesADowngradeWithDpkg(t *testing.T) {
 	writeFile(t, root+"/state/kubernetes-version", "1.38\n")
 	writeFile(t, root+"/bin/controld", "#!/bin/sh\necho 'stateDir: "+root+"/state'\n")
 	writeFile(t, root+"/host/var/lib/dpkg/status", "")
-	install := func(version, kubernetes string) ([]byte, error) {
+	install := func(version, kubernetes string, env ...string) ([]byte, error) {
 		tree := root + "/package" + version
 		writeFile(t, tree+"/DEBIAN/control", "Package: controld\nVersion: "+version+"\nTripod-Kubernetes: "+kubernetes+
 			"\nTripod-Backup-Format: 1\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n")
@@ -50,7 +50,7 @@ func TestPreinst_RefusesADowngradeWithDpkg(t *testing.T) {
 		must(t, os.Chmod(tree+"/DEBIAN/preinst", 0o755))
 		mustRun(t, exec.Command("dpkg-deb", "--root-owner-group", "-Znone", "--build", tree, tree+".deb"))
 		dpkg := exec.Command("dpkg", "--root="+root+"/host", "--log="+root+"/log", "--force-script-chrootless", "--force-not-root", "-i", tree+".deb")
-		dpkg.Env = []string{"PATH=" + root + "/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+		dpkg.Env = append(env, "PATH="+root+"/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 		return dpkg.CombinedOutput()
 	}
 	for _, version := range []string{"3", "2"} {
@@ -60,5 +60,9 @@ func TestPreinst_RefusesADowngradeWithDpkg(t *testing.T) {
 	}
 	if out, err := install("1", "v1.37.0"); err == nil || !strings.Contains(string(out), "which version 1 cannot serve") {
 		t.Errorf("got %v, want a refusal\n%s", err, out)
+	}
+	writeFile(t, root+"/host/usr/libexec/controld/check-downgrade", "#!/bin/sh\nexit 1\n")
+	if out, err := install("0", "v1.38.0", "TRIPOD_SKIP_DOWNGRADE_CHECK=1"); err != nil {
+		t.Errorf("the automatic rollback of a release whose check is broken: got %v\n%s", err, out)
 	}
 }

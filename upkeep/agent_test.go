@@ -34,7 +34,7 @@ func writeFile(t *testing.T, path, content string) {
 func installFailingAptAndDpkg(t *testing.T) (calls func() string) {
 	dir := t.TempDir()
 	for _, name := range []string{"apt-get", "dpkg"} {
-		writeFile(t, filepath.Join(dir, name), "#!/bin/sh\necho "+name+" \"$@\" >>"+dir+"/calls\nexit 1\n")
+		writeFile(t, filepath.Join(dir, name), "#!/bin/sh\necho $TRIPOD_SKIP_DOWNGRADE_CHECK "+name+" \"$@\" >>"+dir+"/calls\nexit 1\n")
 	}
 	t.Setenv("PATH", dir)
 	return func() string {
@@ -54,6 +54,9 @@ func TestInstall_RollsBackUnlessTaskIsIrreversible(t *testing.T) {
 		err := a.install(t.Context(), &acceptedTask{Task: Task{Act: Install, OneWay: oneWay}, Change: &packageChange{To: Versions{"controld": "2"}}})
 		if rolledBack := strings.Contains(calls(), "controld_1_amd64.deb"); rolledBack == oneWay || err == nil || strings.Contains(err.Error(), "store format") != oneWay {
 			t.Errorf("one-way %t: rolled back %t with the error %v, want %t", oneWay, rolledBack, err, !oneWay)
+		}
+		if skips := strings.Contains(calls(), "1 dpkg "); skips == oneWay || strings.Contains(calls(), "1 apt-get ") {
+			t.Errorf("one-way %t: got the calls\n%s\nwant only a rollback to skip the downgrade check", oneWay, calls())
 		}
 	}
 }

@@ -26,8 +26,13 @@ type packageChange struct {
 // runWithLockRetry runs a program, and retries while apt or dpkg is locked. It takes no context, because dpkg should not be
 // interrupted.
 func runWithLockRetry(program string, args ...string) (string, error) {
+	return runWithEnv(nil, program, args...)
+}
+
+// runWithEnv is like runWithLockRetry, and adds env to the program's environment.
+func runWithEnv(env []string, program string, args ...string) (string, error) {
 	for end := time.Now().Add(lockTimeout); ; time.Sleep(time.Second) {
-		out, err := runOnce(program, args...)
+		out, err := runOnce(env, program, args...)
 		if err == nil || !lockErrorPattern.MatchString(out) || time.Now().After(end) {
 			return out, err
 		}
@@ -40,9 +45,9 @@ const lockTimeout = 5 * time.Minute
 
 var lockErrorPattern = regexp.MustCompile(`Could not get lock|locked by another process`)
 
-func runOnce(program string, args ...string) (string, error) {
+func runOnce(env []string, program string, args ...string) (string, error) {
 	c := exec.Command(program, args...)
-	c.Env = append(os.Environ(), "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "APT_LISTCHANGES_FRONTEND=none")
+	c.Env = append(slices.Concat(os.Environ(), env), "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "APT_LISTCHANGES_FRONTEND=none")
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
 	if err := c.Run(); err != nil {
@@ -233,6 +238,8 @@ func (a Agent) rollBack() error {
 	if len(files) == 0 {
 		return errors.New("the supply has none of the earlier versions")
 	}
-	_, err := runWithLockRetry("dpkg", slices.Concat(keepConffiles, []string{"--install"}, files)...)
+	// The host ran these packages a moment ago, and the downgrade check would ask the daemon that has just failed.
+	env := []string{"TRIPOD_SKIP_DOWNGRADE_CHECK=1"}
+	_, err := runWithEnv(env, "dpkg", slices.Concat(keepConffiles, []string{"--install"}, files)...)
 	return err
 }
