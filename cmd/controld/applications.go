@@ -26,7 +26,9 @@ func applicationsCommand(f *flags) *cobra.Command {
 		Use:   "applications",
 		Short: "List applications and their state",
 		Long: `List the applications that the cluster deploys from the peers' manifest
-directories, with their state and the peers on which each is installed.`,
+directories, with their state and the peers on which each is installed.
+
+The exit code is 2 if a peer did not answer.`,
 		Example: `  controld applications
   controld applications -o json`,
 		Args: cobra.NoArgs,
@@ -41,7 +43,13 @@ directories, with their state and the peers on which each is installed.`,
 			for _, name := range slices.Sorted(maps.Keys(status.Unanswered)) {
 				c.PrintErrf("warning: the files on peer %s were not checked: %s\n", name, status.Unanswered[name])
 			}
-			return cli.Print(c, status.Applications, func(w io.Writer) error { return printApplications(w, status.Applications) })
+			if err := cli.Print(c, status.Applications, func(w io.Writer) error { return printApplications(w, status.Applications) }); err != nil {
+				return err
+			}
+			if len(status.Unanswered) > 0 {
+				return cli.Exit(cli.ExitDegraded, errors.New("the list may lack broken files, because a peer did not answer: see `controld status`"))
+			}
+			return nil
 		},
 	})
 	cli.AddExplicitForm(c, "list", "  controld applications list -o json")

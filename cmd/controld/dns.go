@@ -20,7 +20,9 @@ func dnsCommand() *cobra.Command {
 		Use:   "dns",
 		Short: "Show the upstream servers, stub domains and host entries",
 		Long: `Show how cluster DNS resolves names outside the cluster, and which nodes do not
-use these settings. Changes reach all nodes within seconds, without a restart.`,
+use these settings. Changes reach all nodes within seconds, without a restart.
+
+The exit code is 2 if a Ready node did not answer.`,
 		Example: "  controld dns",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -28,7 +30,13 @@ use these settings. Changes reach all nodes within seconds, without a restart.`,
 			if err != nil {
 				return err
 			}
-			return cli.Print(c, status, func(w io.Writer) error { return printDNS(w, status) })
+			if err := cli.Print(c, status, func(w io.Writer) error { return printDNS(w, status) }); err != nil {
+				return err
+			}
+			if len(status.Unanswered) > 0 {
+				return cli.Exit(cli.ExitDegraded, fmt.Errorf("the settings are unknown on %d of the nodes: see `controld status`", len(status.Unanswered)))
+			}
+			return nil
 		},
 	})
 	cli.AddExplicitForm(c, "status", "  controld dns status -o json")

@@ -11,6 +11,10 @@ func TestCommands_FailOnAnIncompleteAnswer(t *testing.T) {
 	for line, answer := range map[string]string{
 		"certificates":         `{"nodesError": "timeout"}`,
 		"certificates -o json": `{"nodesError": "timeout"}`,
+		"applications":         `{"unanswered": {"host2": "timeout"}}`,
+		"applications -o json": `{"unanswered": {"host2": "timeout"}}`,
+		"dns":                  `{"unanswered": ["host2"]}`,
+		"dns -o json":          `{"unanswered": ["host2"]}`,
 		"member list":          `{"waiting": "the store to open"}`,
 		"member list -o json":  `{"waiting": "the store to open"}`,
 	} {

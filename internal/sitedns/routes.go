@@ -37,6 +37,8 @@ type Status struct {
 	Settings
 	// NotApplied has the reason for each node that is not known to use the settings.
 	NotApplied map[string]string `json:"notApplied,omitempty"`
+	// Unanswered names the nodes in NotApplied that are Ready, but did not answer.
+	Unanswered []string `json:"unanswered,omitempty"`
 }
 
 // NodeState identifies the settings that a node uses.

@@ -73,7 +73,11 @@ func (m manager) status(ctx context.Context) (sitedns.Status, error) {
 	if err == nil && !settings.IsEmpty() {
 		for node, reason := range m.nodes.notApplied(ctx, m.nodes.all(), settings) {
 			status.NotApplied[node] = reason.Error()
+			if errors.Is(reason, errUnanswered) {
+				status.Unanswered = append(status.Unanswered, node)
+			}
 		}
+		slices.Sort(status.Unanswered)
 	}
 	return status, err
 }

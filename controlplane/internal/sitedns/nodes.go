@@ -29,6 +29,7 @@ const (
 // These reasons follow the name of a node.
 var (
 	errOldRelease = errors.New("runs a release that ignores the DNS settings: run `controld upgrade`")
+	errUnanswered = errors.New("did not report its DNS settings")
 	errPending    = errors.New("has not received the current DNS settings: upgrade all peers, and run `noded status` on the node")
 	errDisabled   = errors.New("ignores the DNS settings, because its noded.yaml sets clusterDNS")
 	errNotReady   = errors.New("is not ready, and receives the DNS settings when it returns")
@@ -91,7 +92,7 @@ func (c *nodeClient) notApplied(ctx context.Context, hosts []hostclient.Host, se
 		case errors.Is(r.Err, hostapi.ErrUnsupported):
 			reasons[r.Host.Name] = errOldRelease
 		case r.Err != nil:
-			reasons[r.Host.Name] = fmt.Errorf("did not report its DNS settings: %w", r.Err)
+			reasons[r.Host.Name] = fmt.Errorf("%w: %w", errUnanswered, r.Err)
 		case r.Value.Disabled:
 			reasons[r.Host.Name] = errDisabled
 		case r.Value.Digest != digest:
