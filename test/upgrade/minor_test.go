@@ -58,17 +58,20 @@ func TestMinorUpgrade_UnderLoad(t *testing.T) {
 		peers = append(peers, h.RESTConfig(t))
 	}
 	writer, inventory, earlierWrites := startWriter(t, peers), app.Inventory(t), 0
-	install := func(t *testing.T) {
+	install := func(t *testing.T, flags string) {
 		operator.Run(t, "controld upgrade --check", "the preflight check passed")
-		operator.Run(t, "controld upgrade", "+next", "keeps serving Kubernetes 1.36")
+		operator.Run(t, "controld upgrade "+flags, "+next", "keeps serving Kubernetes 1.36")
 	}
 	for _, step := range []struct {
 		name, minor string
 		run         func(*testing.T)
 	}{
-		{"packages", "36", install},
+		{"packages", "36", func(t *testing.T) { install(t, "") }},
 		{"rollback", "36", func(t *testing.T) { operator.Run(t, "controld upgrade back", "the hosts have the earlier packages") }},
-		{"reinstall", "36", install},
+		{"reinstall", "36", func(t *testing.T) {
+			operator.ExpectFailure(t, "controld upgrade", "+next, was rolled back")
+			install(t, "--to "+bed.Local(t, "dpkg-deb --field .tripod/deb/controld_*.deb Version")+"+next")
+		}},
 		{"finish", "37", func(t *testing.T) {
 			// Only a rewrite in the store changes the resource version.
 			const getVersion = "kubectl get mutatingadmissionpolicy stored -o jsonpath={.metadata.resourceVersion}"
