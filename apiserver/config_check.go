@@ -19,7 +19,7 @@ import (
 // ApplyFeatureGates sets the emulated version and the feature gates of the process for CheckContents. A process that
 // serves must not call it.
 func (o Options) ApplyFeatureGates(minor kubeversion.Minor) error {
-	if err := cmp.Or(o.validateGates(minor), emulate(minor)); err != nil {
+	if err := cmp.Or(o.ValidateGates(minor), emulate(minor)); err != nil {
 		return err
 	}
 	o, _ = o.forVersion(minor)
@@ -30,7 +30,7 @@ func (o Options) ApplyFeatureGates(minor kubeversion.Minor) error {
 // by the feature gates of the process, so the files are skipped if those differ from FeatureGates.
 func (o Options) CheckContents() error {
 	minor := kubeversion.Minor(utilfeature.DefaultMutableFeatureGate.EmulationVersion().Minor())
-	if err := cmp.Or(o.validateGates(minor), o.checkFlowControl()); err != nil {
+	if err := cmp.Or(o.ValidateGates(minor), o.checkFlowControl()); err != nil {
 		return err
 	}
 	o, _ = o.forVersion(minor)

@@ -87,7 +87,7 @@ var ownPlugins = []string{"NodeRestriction"}
 // It needs no store and starts nothing.
 func (o Options) Validate() error {
 	return errors.Join(
-		o.validateGates(kubeversion.Built),
+		o.ValidateGates(kubeversion.Built),
 		o.validateRuntimeConfig(),
 		o.validatePlugins(),
 		o.validateFiles(),
@@ -97,7 +97,8 @@ func (o Options) Validate() error {
 // defaultGates is copied at the first validation, which precedes every change to the gates of the process.
 var defaultGates = sync.OnceValue(utilfeature.DefaultMutableFeatureGate.DeepCopy)
 
-func (o Options) validateGates(minor kubeversion.Minor) error {
+// ValidateGates returns an error if a server that emulates the version would refuse FeatureGates.
+func (o Options) ValidateGates(minor kubeversion.Minor) error {
 	o, _ = o.forVersion(minor)
 	gate := defaultGates().DeepCopy()
 	if err := errors.Join(gate.SetEmulationVersion(upstreamVersion(minor)), gate.SetFromMap(o.FeatureGates)); err != nil {

@@ -55,6 +55,11 @@ func CheckConfigForInit(cfg peer.Config, path, emulatedVersion string) error {
 	return checkForEnrollment(cfg, path, minor)
 }
 
+// CheckFeatureGates returns an error if a peer of a cluster with this Kubernetes version would refuse the feature gates.
+func CheckFeatureGates(cfg peer.Config, minor kubeversion.Minor) error {
+	return apiOptions(cfg).ValidateGates(minor)
+}
+
 func checkForEnrollment(cfg peer.Config, path string, minor kubeversion.Minor) error {
 	check := func(cfg peer.Config) error { return checkSettings(withoutPendingFiles(cfg)) }
 	err := checkAsService(cfg, path, minor, check)

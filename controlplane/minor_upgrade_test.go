@@ -162,6 +162,12 @@ func TestCheckConfig_UsesTheEmulatedVersion(t *testing.T) {
 		return
 	}
 	initial := peer.Config{StateDir: dir, FeatureGates: map[string]bool{"ClusterTrustBundleProjection": true}}
+	if err := CheckFeatureGates(initial, 36); !strings.Contains(fmt.Sprint(err), "depends on features that are disabled") {
+		t.Errorf("join or restore: got %v, want an error about the gate's dependencies", err)
+	}
+	if err := CheckFeatureGates(initial, 37); err != nil {
+		t.Errorf("join or restore in 1.37: got %v, want no error", err)
+	}
 	if err := CheckConfigForInit(initial, "", "1.36"); !strings.Contains(fmt.Sprint(err), "depends on features that are disabled") {
 		t.Errorf("init: got %v, want an error about the gate's dependencies", err)
 	}

@@ -38,6 +38,7 @@ type siteRestore struct {
 func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 	o := &r.options
 	o.ConfigPath, o.Revision, o.Amend, o.ReadLiveState = f.config, *r.revision, controlplane.AmendRestoredState, controlplane.ReadLiveState
+	o.CheckSettings = controlplane.CheckFeatureGates
 	if o.Config, err = f.load(); err != nil {
 		return err
 	}

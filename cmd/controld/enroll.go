@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
@@ -62,6 +63,7 @@ func joinCommand(f *flags) *cobra.Command {
 				return err
 			}
 			o := enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: line, Name: name, Advertise: advertise, IgnoredChecks: ignored, Out: out}
+			o.CheckSettings = controlplane.CheckFeatureGates
 			if proceed, err := confirmJoin(c, o, reset); !proceed {
 				return err
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
@@ -42,6 +43,7 @@ func preflightCommand(global *flags) *cobra.Command {
 					return err
 				}
 			}
+			o.CheckSettings = controlplane.CheckFeatureGates
 			report, err := enroll.Preflight(c.Context(), o, joinLine)
 			if err != nil {
 				return err

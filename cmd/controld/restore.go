@@ -105,6 +105,7 @@ func restoreCommand(f *flags) *cobra.Command {
 				return enroll.Restore(ctx, enroll.RestoreOptions{
 					Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: confirmed, DryRun: dryRun, Out: out,
 					Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, DiscardUnreadableSecrets: discardSecrets,
+					CheckSettings: controlplane.CheckFeatureGates,
 				})
 			})
 			if !restored {

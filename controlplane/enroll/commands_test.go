@@ -37,7 +37,8 @@ type stoppedSystemdUnit struct{ systemd }
 func (stoppedSystemdUnit) Close() {}
 
 func (stoppedSystemdUnit) GetUnitPropertyContext(context.Context, string, string) (*dbus.Property, error) {
-	return nil, errors.New("the unit is not loaded")
+	state := dbus.PropDescription("inactive") // Only its value is read.
+	return &state, nil
 }
 
 func (stoppedSystemdUnit) ReloadContext(context.Context) error {

@@ -56,7 +56,7 @@ func Follow(ctx context.Context, o FollowOptions) error {
 		defer cancel()
 		st, err := admin.Status(cctx)
 		switch {
-		case err != nil && !svc.active(ctx):
+		case err != nil && svc.hasStopped(ctx):
 			return false, "", fmt.Errorf("controld stopped:\n%s\nfix the cause, then start it", journal())
 		case err != nil:
 			return false, err.Error(), nil

@@ -34,6 +34,8 @@ type InitOptions struct {
 	PKI                   PKIOptions
 	// EmulatedVersion is the Kubernetes minor version of the new cluster. Empty means that of this program.
 	EmulatedVersion string
+	// CheckSettings is passed to the checks of a join. Init does not use it.
+	CheckSettings SettingsCheck
 }
 
 // Init is EnsureInitialized without the outcome.
@@ -78,7 +80,11 @@ func EnsureInitialized(ctx context.Context, o InitOptions) (Outcome, error) {
 
 // createIdentity runs the preflight checks, and then writes the CAs and the identity of the first peer.
 func (o InitOptions) createIdentity(ctx context.Context, svc *service) (peer.Identity, error) {
-	if err := checkHost(o.Config, svc.active(ctx), o.IgnoredChecks, o.Out); err != nil {
+	running, err := svc.active(ctx)
+	if err != nil {
+		return peer.Identity{}, err
+	}
+	if err := checkHost(o.Config, running, o.IgnoredChecks, o.Out); err != nil {
 		return peer.Identity{}, err
 	}
 	id, report := o.plan(ctx)

@@ -33,6 +33,7 @@ type JoinOptions struct {
 	Out        io.Writer
 
 	IgnoredChecks IgnoredChecks
+	CheckSettings SettingsCheck
 }
 
 // Join is EnsureJoined without the outcome.
@@ -66,7 +67,11 @@ func EnsureJoined(ctx context.Context, o JoinOptions) (Outcome, error) {
 	default:
 		return ensureServing(ctx, o.Config, id, svc, o.Out)
 	}
-	if err := checkHost(o.Config, svc.active(ctx), o.IgnoredChecks, o.Out); err != nil {
+	running, err := svc.active(ctx)
+	if err != nil {
+		return Outcome{}, err
+	}
+	if err := checkHost(o.Config, running, o.IgnoredChecks, o.Out); err != nil {
 		return Outcome{}, err
 	}
 	plan, report := o.plan(ctx, id)

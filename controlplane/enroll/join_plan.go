@@ -47,6 +47,9 @@ func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, heal
 	if err != nil {
 		return failed(err)
 	}
+	if err := o.CheckSettings.run(o.Config, response.KubernetesMinor); err != nil {
+		return joinPlan{}, append(report, failedCheck(health.CheckConfiguration, err, ""))
+	}
 	id.Cluster = response.Cluster
 	return joinPlan{id, client, response}, append(report,
 		health.CheckCluster.Pass(fmt.Sprintf("%s accepts the token, the name and the address, and the clocks agree", host)),

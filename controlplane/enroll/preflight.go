@@ -52,8 +52,12 @@ func Preflight(ctx context.Context, o InitOptions, joinLine string) (health.Repo
 		return nil, err
 	}
 	defer svc.close()
+	running, err := svc.active(ctx)
+	if err != nil {
+		return nil, err
+	}
 	var report health.Report
-	join := JoinOptions{Config: o.Config, Line: joinLine, Name: o.Name, Advertise: o.Advertise}
+	join := JoinOptions{Config: o.Config, Line: joinLine, Name: o.Name, Advertise: o.Advertise, CheckSettings: o.CheckSettings}
 	switch id, err := peer.ReadIdentity(o.Config.StateDir); {
 	case err == nil:
 		if joinLine != "" { // A join refuses a peer of another cluster.
@@ -69,7 +73,7 @@ func Preflight(ctx context.Context, o InitOptions, joinLine string) (health.Repo
 	default:
 		_, report = join.plan(ctx, peer.Identity{})
 	}
-	return o.IgnoredChecks.apply(append(hostChecks(o.Config, svc.active(ctx), health.PeerRequiredBytes), report...)), nil
+	return o.IgnoredChecks.apply(append(hostChecks(o.Config, running, health.PeerRequiredBytes), report...)), nil
 }
 
 // checkHost fails if the service could not start on this host, and prints the warnings.
@@ -90,6 +94,10 @@ func CheckJoinAfterReset(ctx context.Context, o JoinOptions) error {
 		return err
 	}
 	defer svc.close()
+	running, err := svc.active(ctx)
+	if err != nil {
+		return err
+	}
 	required := uint64(health.PeerRequiredBytes)
 	_ = filepath.Walk(raftDir(o.Config), func(_ string, file fs.FileInfo, err error) error {
 		if err == nil { // The reset frees this space.
@@ -97,7 +105,7 @@ func CheckJoinAfterReset(ctx context.Context, o JoinOptions) error {
 		}
 		return nil
 	})
-	if err := o.IgnoredChecks.apply(hostChecks(o.Config, svc.active(ctx), required)).Err(); err != nil {
+	if err := o.IgnoredChecks.apply(hostChecks(o.Config, running, required)).Err(); err != nil {
 		return err
 	}
 	return CheckJoin(ctx, o)

@@ -135,19 +135,26 @@ func ensureServing(ctx context.Context, c peer.Config, id peer.Identity, svc *se
 	if err := identityChecks(c, id).Err(); err != nil {
 		return Outcome{}, err
 	}
-	stopped := !svc.active(ctx)
-	if stopped {
-		if err := svc.start(ctx, out); err != nil {
-			return Outcome{}, err
+	running, err := svc.active(ctx)
+	if err != nil {
+		return Outcome{}, err
+	}
+	notServing := func(err error) error {
+		return fmt.Errorf("this host is the peer %s of a cluster already, but does not serve; "+
+			"if it was removed from that cluster, use `controld join --reset`: %w", id.Name, err)
+	}
+	if !running {
+		if err := svc.start(ctx, out); err != nil { // The start of a removed peer fails.
+			return Outcome{}, notServing(err)
 		}
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, repeatTimeout)
 	defer cancel()
 	if err := waitReady(waitCtx, out, svc); err != nil {
-		return Outcome{}, fmt.Errorf("this host is the peer %s of a cluster already, but does not serve; if it was removed from that cluster, use `controld join --reset`: %w", id.Name, err)
+		return Outcome{}, notServing(err)
 	}
 	if _, err := os.Stat(peer.AdminKubeconfig); errors.Is(err, fs.ErrNotExist) {
 		return Outcome{Identity: id, Changed: true}, WriteAdminKubeconfig(c, id)
 	}
-	return Outcome{Identity: id, Changed: stopped}, nil
+	return Outcome{Identity: id, Changed: !running}, nil
 }

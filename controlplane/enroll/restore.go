@@ -58,6 +58,8 @@ type RestoreOptions struct {
 	// BackupSet, if set, is the set that the snapshot belongs to. The old hosts then count as lost, and their volumes are
 	// filled from the set.
 	BackupSet *sitebackup.Set
+	// CheckSettings gets the Kubernetes version of the snapshot.
+	CheckSettings SettingsCheck
 	// Amend, if set, is called unless this is a drill.
 	Amend AmendFunc
 	// ReadLiveState, if set, reads a Raft directory without changing or locking it. Without Yes, the restore then runs
@@ -106,7 +108,10 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		return err
 	}
 	defer svc.close()
-	active := svc.active(ctx)
+	active, err := svc.active(ctx)
+	if err != nil {
+		return err
+	}
 	switch {
 	case o.Alone:
 		if err := o.isolateForDrill(&r, active); err != nil {
@@ -205,7 +210,7 @@ func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
 		err = fmt.Errorf("%s: %w", o.Path, etcddb.ErrEmpty)
 	}
 	if err == nil {
-		if err = clusterversion.Check(records.Store{Local: s}); err != nil {
+		if err = o.checkVersion(records.Store{Local: s}); err != nil {
 			err = fmt.Errorf("cannot restore %s: %w", o.Path, err)
 		}
 	}
@@ -240,7 +245,7 @@ func electionTime(c peer.Config) time.Duration {
 // leader names the leader of the cluster of this host's peer, which can agree to be replaced,
 // or has nothing to recover; empty where controld does not run, or there is none.
 func (s *service) leader(ctx context.Context, c peer.Config, out io.Writer) string {
-	if !s.active(ctx) {
+	if s.hasStopped(ctx) {
 		return ""
 	}
 	return awaitLeader(ctx, electionTime(c), out, func(ctx context.Context) (string, error) {
@@ -305,7 +310,10 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 	if err := checkKeptFiles(o.Config.StateDir, id, preflight.MachineID("")); err != nil {
 		return err
 	}
-	running := svc.active(ctx)
+	running, err := svc.active(ctx)
+	if err != nil {
+		return err
+	}
 	if running {
 		if l := svc.leader(ctx, o.Config, o.Out); l != "" {
 			return fmt.Errorf("the cluster has a leader, %s: there is nothing to recover; use `controld member replace` to replace a lost peer", l)

@@ -90,13 +90,20 @@ func openService(ctx context.Context) (*service, error) {
 
 func (s *service) close() { s.conn.Close() }
 
-func (s *service) active(ctx context.Context) bool {
+// active reports whether the unit runs or is starting. systemd also answers for a unit that is not installed.
+func (s *service) active(ctx context.Context) (bool, error) {
 	p, err := s.conn.GetUnitPropertyContext(ctx, unit, "ActiveState")
 	if err != nil {
-		return ctx.Err() != nil // The end of the command is no sign that the service has stopped.
+		return false, fmt.Errorf("ask systemd whether controld is running: %w: check `systemctl status controld`, and run this again", err)
 	}
 	v, _ := p.Value.Value().(string)
-	return v == "active" || v == "activating" || v == "reloading"
+	return v == "active" || v == "activating" || v == "reloading", nil
+}
+
+// hasStopped is for callers that poll. It is false if systemd does not answer.
+func (s *service) hasStopped(ctx context.Context) bool {
+	active, err := s.active(ctx)
+	return err == nil && !active
 }
 
 // exitedAfterRemoval reports whether controld has just exited because its cluster removed it. systemd would restart it
@@ -120,7 +127,8 @@ func grantVIP(on bool) error {
 	return pki.WriteFile(vipDropIn, []byte(vipGrant), 0o644)
 }
 
-// start enables and (re)starts the unit, and waits until systemd calls it active.
+// start enables and (re)starts the unit, and waits until systemd calls it active. For a member of a cluster, that lasts
+// until the peer serves, or cannot serve without help.
 func (s *service) start(ctx context.Context, out io.Writer) error {
 	if err := s.conn.ReloadContext(ctx); err != nil {
 		return fmt.Errorf("systemctl daemon-reload: %w", err)
@@ -254,7 +262,7 @@ func waitReady(ctx context.Context, out io.Writer, svc *service) error {
 		defer cancel()
 		st, err := admin.Status(cctx)
 		if err != nil {
-			if !svc.active(ctx) || svc.exitedAfterRemoval(ctx) {
+			if svc.hasStopped(ctx) || svc.exitedAfterRemoval(ctx) {
 				return false, "", fmt.Errorf("controld stopped:\n%s\nfix the cause, then run this again", journal())
 			}
 			return false, err.Error(), nil

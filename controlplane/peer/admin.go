@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/pki"
@@ -208,6 +209,8 @@ type JoinResponse struct {
 	Voter      bool     `json:"voter"` // second call: it votes already
 	// Security holds the cluster's security settings, so that the new peer has them at its first start.
 	Security security.Settings `json:"security,omitzero"`
+	// KubernetesMinor is the version that the cluster serves. Peers of 0.2.0 omit it.
+	KubernetesMinor kubeversion.Minor `json:"kubernetesMinor,omitempty"`
 }
 
 // Refusal is the body of an error answer: what and what to do about it.

@@ -33,7 +33,12 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 		peer.WriteRefusal(w, code, err)
 		return
 	}
-	resp := peer.JoinResponse{Cluster: m.Identity.Cluster, Security: settings}
+	version, _, err := clusterversion.Read(m.Secrets.Records)
+	if err != nil {
+		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
+		return
+	}
+	resp := peer.JoinResponse{Cluster: m.Identity.Cluster, Security: settings, KubernetesMinor: version.Minor}
 	for _, member := range m.Raft.Members() {
 		resp.Peers = append(resp.Peers, member.APIURLs...)
 	}
