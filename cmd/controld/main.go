@@ -33,6 +33,14 @@ func main() {
 	}
 }
 
+// cancelOnHangup lets a command clean up when its terminal closes. Under nohup, the command continues.
+func cancelOnHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
 // flags that every command takes.
 type flags struct{ config string }
 

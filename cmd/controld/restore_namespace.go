@@ -78,7 +78,9 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 			return err
 		}
 	}
-	err = cluster.Apply(c.Context(), plan, stepPrinter(c))
+	ctx, stop := cancelOnHangup(c.Context()) // A lost SSH session must not leave the namespace's restrictions loosened.
+	defer stop()
+	err = cluster.Apply(ctx, plan, stepPrinter(c))
 	if err == nil {
 		r.recordInTimeline(c, f, snapshot)
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -68,11 +67,8 @@ report or the journals.`,
 }
 
 func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path string, options controlplane.SupportBundleOptions) error {
-	if !signal.Ignored(syscall.SIGHUP) { // A lost SSH session must not leave a temporary file behind.
-		var stop context.CancelFunc
-		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
-		defer stop()
-	}
+	ctx, stop := cancelOnHangup(ctx) // A lost SSH session must not leave a temporary file behind.
+	defer stop()
 	var result controlplane.SupportBundleResult
 	err := createPrivateFile(path, func(w io.Writer) (err error) {
 		result, err = controlplane.WriteSupportBundle(ctx, cfg, w, options)
