@@ -82,7 +82,7 @@ func checkBackupRestoreFlags(c *cobra.Command, isSite bool) error {
 	kind, rejected := "a namespace", slices.Concat(siteFlags, claimFlags)
 	switch {
 	case isSite:
-		kind, rejected = "the site", slices.Concat(objectFlags, claimFlags, []string{"namespace", "node", "wait", "output"})
+		kind, rejected = "the site", slices.Concat(objectFlags, claimFlags, []string{"namespace", "node", "wait"})
 	case !c.Flags().Changed("namespace"):
 		return errors.New("choose what to restore: pass --namespace, --namespace with --pvc, or --site")
 	case c.Flags().Changed("pvc"):

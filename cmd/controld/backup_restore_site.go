@@ -25,7 +25,6 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sitebackup/destination"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/sitefiles"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // siteRestore is `controld backup restore --site`.
@@ -106,7 +105,7 @@ func (r *siteRestore) enroll(ctx context.Context, out io.Writer, confirmed, dryR
 }
 
 func (r *siteRestore) confirmAndRestore(c *cobra.Command, files sitefiles.Reader) error {
-	ctx, out := c.Context(), c.OutOrStdout()
+	ctx, out := c.Context(), cli.ProgressWriter(c)
 	plan := cli.Plan{
 		Preview:    func(out io.Writer) error { return r.enroll(ctx, out, false, true) },
 		Unattended: func() error { return cmp.Or(r.enroll(ctx, out, false, false), cli.ErrDeclined) },
@@ -130,7 +129,7 @@ func (r *siteRestore) confirmAndRestore(c *cobra.Command, files sitefiles.Reader
 	if err == nil {
 		err = r.enroll(ctx, out, true, false)
 	}
-	if err != nil || r.options.Alone {
+	if err != nil {
 		return err
 	}
 	return r.finish(c)
@@ -139,14 +138,18 @@ func (r *siteRestore) confirmAndRestore(c *cobra.Command, files sitefiles.Reader
 func (r *siteRestore) finish(c *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 	defer cancel()
+	result := clusterRestoreResult{Source: r.options.BackupSet.ID, Alone: r.options.Alone}
+	if result.Alone {
+		return printClusterRestore(ctx, c, result, false)
+	}
 	cfg := r.options.Config
-	if err := cancelRestoredUpgrade(ctx, admin, c.OutOrStdout()); err != nil {
+	if err := cancelRestoredUpgrade(ctx, admin, cli.ProgressWriter(c)); err != nil {
 		c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
 	}
 	if path := cfg.BackupDirectory.Path; path != "" && !belongsToControld(filepath.Join(path, sitebackup.RootDir)) {
 		c.PrintErrf("warning: the backups belong to another user ID than controld has on this host: run `chown -R controld: %s`\n", path)
 	}
-	fmt.Fprintf(c.OutOrStdout(), `
+	fmt.Fprintf(cli.ProgressWriter(c), `
 Next steps:
   1. Copy the settings that you need, such as storage pools, from the old hosts' files in
      %s. They are not applied.
@@ -156,7 +159,7 @@ Next steps:
   5. Resume backups with: controld backup init --recovery-key FILE --take-over
 
 `, filepath.Join(cfg.StateDir, sitebackup.RestoredHostsDir))
-	return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, 0)
+	return printClusterRestore(ctx, c, result, true)
 }
 
 // belongsToControld detects a disk from a host on which the service's user had another ID.

@@ -29,6 +29,7 @@ func TestBackupRestore_RejectsAmbiguousFlags(t *testing.T) {
 		"-n shop --pvc data --size big": "is not a size",
 		"-n shop --pvc data --size=":    "is not a size",
 		"-n shop --size 1Gi":            "--size does not apply",
+		"--site -o json":                "--recovery-key FILE",
 		"--site":                        "--recovery-key FILE",
 	} {
 		c := root()
@@ -36,6 +37,21 @@ func TestBackupRestore_RejectsAmbiguousFlags(t *testing.T) {
 		if err := c.Execute(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", flags, err, want)
 		}
+	}
+}
+
+func TestSiteRestore_TestRestorePrintsJSON(t *testing.T) {
+	c, _, err := root().Find([]string{"backup", "restore"})
+	requireNoError(t, err)
+	requireNoError(t, c.Flags().Set("output", "json"))
+	var out strings.Builder
+	c.SetOut(&out)
+	c.SetContext(t.Context())
+	var site siteRestore
+	site.options.Alone, site.options.BackupSet = true, &sitebackup.Set{ID: "first"}
+	requireNoError(t, site.finish(c))
+	if got, want := strings.Join(strings.Fields(out.String()), ""), `{"source":"first","alone":true}`; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
