@@ -274,9 +274,10 @@ overload: ## test the API server with stalled watches, watch storms and unpagina
 memory-limit: ## flood a peer that has 1 GiB of memory with objects, restart it and delete them
 	@TRIPOD_MEMORY_LIMIT=1 $(call suite,./test/internal/suites/memorylimit,60m)
 
-PROPERTIES = $(addprefix ./,$(sort $(shell grep -rl --include='*_test.go' 'property\.Check(' */ | xargs dirname)))
-properties: deps ## run each property with new inputs for TIME (30s); SEED=n RUN=pattern PROPERTIES=./internal/namespacerestore
-	@TRIPOD_PROPERTY_TIME=$(or $(TIME),30s) TRIPOD_TEST_SEED=$(or $(SEED),1000) $(call suite,$(PROPERTIES),24h,-p 2 -run '^TestProperty_.*($(RUN))')
+PROPERTIES = $(addprefix ./,$(sort $(shell grep -rl --include='*_test.go' '^func TestProperty_' */ | xargs dirname)))
+properties: deps ## run each property with more inputs; ROUNDS=2 or TIME=20m; SEED=n RUN=pattern PROPERTIES=./internal/namespacerestore
+	@TRIPOD_PROPERTY_ROUNDS=$(or $(ROUNDS),2) TRIPOD_PROPERTY_TIME=$(TIME) TRIPOD_TEST_SEED=$(or $(SEED),1000) \
+	  $(call suite,$(PROPERTIES),24h,-p 2 -run '^TestProperty_.*($(RUN))')
 	@grep -h -E 'property: [0-9]+ cases' $(T)/logs/$@.log
 
 FUZZTIME ?= 2m

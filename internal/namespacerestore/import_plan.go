@@ -259,7 +259,7 @@ func (p *importPlanner) findRunning(plan *Plan) string {
 		}
 		isScheduled := s.Kind == kindCronJob && field(o, "spec", "suspend") != true
 		if isScheduled || number(o, "spec", "replicas") > 0 || number(o, "status", "currentNumberScheduled") > 0 {
-			return s.Ref.String()
+			return s.String()
 		}
 	}
 	for _, pod := range p.old.in(plan.Namespace).ofKind(kindPod) {

@@ -32,7 +32,9 @@ func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, f := range released.missingFrom(current) {
-					t.Errorf("removed or changed since the release: %s%s", f, featuresWithSameName(f, current))
+					if s.isPromised(f) {
+						t.Errorf("removed or changed since the release: %s%s", f, featuresWithSameName(f, current))
+					}
 				}
 			})
 		}

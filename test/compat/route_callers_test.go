@@ -22,17 +22,27 @@ type networkAccess struct {
 // access test derives its expectations.
 var releasedAccess = map[networkAccess][]string{
 	{hostapi.PeerAPI, hostapi.Anonymous, false}: withPrefix("/tripod/v1/", "apt/ bootstrap discovery"),
-	{hostapi.PeerAPI, hostapi.Authorized, false}: append(
-		withPrefix("/tripod/v1/", "authorities cis join node-probes problems setup supply/ vip-link whatif whatif-warnings why"), "/v2/"),
+	{hostapi.PeerAPI, hostapi.Authorized, false}: slices.Concat([]string{"/v2/"},
+		withPrefix("/tripod/v1/", "authorities cis join namespaced-why node-probes problems setup supply/ vip-link whatif whatif-warnings why"),
+		withPrefix("/tripod/v1/inspect/", "report status whatif whatif-warnings why")),
 	{hostapi.PeerAPI, hostapi.Authorized, true}: withPrefix("/tripod/v1/", "networks security"),
-	{hostapi.PeerAPI, hostapi.Nodes, true}:      withPrefix("/tripod/v1/", "fencing/lease fencing/suspects nodes policies reachability upkeep"),
+	{hostapi.PeerAPI, hostapi.Nodes, true}: slices.Concat(
+		withPrefix("/tripod/v1/", "backup/repositories/ fencing/lease fencing/suspects nodes policies reachability upkeep"),
+		withPrefix("/tripod/v1/ceph/", "attach attachments job-attach job-snapshot release")),
 	{hostapi.PeerAPI, hostapi.Peers, false}: slices.Concat(
 		withPrefix("/tripod/v1/", "diagnostics doctor heartbeats poweroff timeline"),
+		withPrefix("/tripod/v1/backup/", "cancel cancel-restores config-files create delete init restore sets status verify"),
+		withPrefix("/tripod/v1/backup/directory/", "delete get list put remove-partial stat"),
+		// 0.2.0 serves this only on the admin socket. Peers gain nothing by it, because they have the passwords of all sets.
+		[]string{"/tripod/v1/backup/snapshot"},
 		withPrefix("/tripod/v1/supply/", "add add-to-suites add-verified blobs/{digest} host-releases inventory keep offer remove shelf status store-revocations")),
 	{hostapi.KubeletAPI, hostapi.Authorized, false}: {"/configz/cis", "/disks/", "/poweroff", "/supply/"},
-	{hostapi.KubeletAPI, hostapi.Peers, false}:      withPrefix("/operations/", "diagnostics doctor/finish doctor/inspect doctor/probe doctor/start poweroff readdress warnings"),
-	{hostapi.WitnessPort, hostapi.Nodes, false}:     {"/v1/renew"},
-	{hostapi.WitnessPort, hostapi.Peers, false}:     {"/v1/revoke", "/v1/status"},
+	{hostapi.KubeletAPI, hostapi.Peers, false}: slices.Concat(
+		withPrefix("/operations/", "diagnostics doctor/finish doctor/inspect doctor/probe doctor/start poweroff readdress warnings"),
+		withPrefix("/operations/", "backup/config-files backup/job dns dns/check"),
+		withPrefix("/operations/ceph/", "configure create-osd inspect install retire")),
+	{hostapi.WitnessPort, hostapi.Nodes, false}: {"/v1/renew"},
+	{hostapi.WitnessPort, hostapi.Peers, false}: {"/v1/revoke", "/v1/status"},
 }
 
 func withPrefix(prefix, names string) (paths []string) {

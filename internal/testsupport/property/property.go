@@ -1,5 +1,5 @@
-// Package property runs a property on generated inputs: a few fixed ones by default, and new ones for as long as
-// TRIPOD_PROPERTY_TIME says. `make properties` runs the tests whose names begin with TestProperty_ in that way.
+// Package property runs a property on generated inputs: a few fixed ones by default, and more on request.
+// `make properties` makes that request for the tests whose names begin with TestProperty_.
 package property
 
 import (
@@ -19,13 +19,17 @@ import (
 // rapidFlags guards rapid's flags, which are its only way to take a seed and a number of cases.
 var rapidFlags sync.Mutex
 
-// Check runs one round of quickChecks cases with the seed of testseed.Get. If TRIPOD_PROPERTY_TIME is set, it runs
-// further rounds with the following seeds until that time has passed. A failure names the seed that repeats its round.
+// Check runs one round of quickChecks cases with the seed of testseed.Get. It runs further rounds with the following
+// seeds until it has reached TRIPOD_PROPERTY_ROUNDS and TRIPOD_PROPERTY_TIME. A failure names the seed that repeats its round.
 func Check(t *testing.T, quickChecks int, property func(*rapid.T)) {
 	t.Helper()
 	duration, err := time.ParseDuration(cmp.Or(os.Getenv("TRIPOD_PROPERTY_TIME"), "0"))
 	if err != nil {
 		t.Fatalf("TRIPOD_PROPERTY_TIME must be a duration such as 20m: %v", err)
+	}
+	minRounds, err := strconv.ParseUint(cmp.Or(os.Getenv("TRIPOD_PROPERTY_ROUNDS"), "1"), 10, 64)
+	if err != nil {
+		t.Fatalf("TRIPOD_PROPERTY_ROUNDS must be a number: %v", err)
 	}
 	rapidFlags.Lock()
 	defer rapidFlags.Unlock()
@@ -35,7 +39,7 @@ func Check(t *testing.T, quickChecks int, property func(*rapid.T)) {
 	first, start := testseed.Get(t), time.Now()
 	for rounds := uint64(1); ; rounds++ {
 		checkRound(t, first+rounds-1, property)
-		if elapsed := time.Since(start); elapsed >= duration {
+		if elapsed := time.Since(start); rounds >= minRounds && elapsed >= duration {
 			t.Logf("property: %d cases passed in %s, from seed %d", rounds*uint64(quickChecks), elapsed.Round(time.Second), first)
 			return
 		}

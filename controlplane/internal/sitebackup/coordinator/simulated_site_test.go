@@ -159,7 +159,7 @@ type steppingSite struct {
 
 func (s steppingSite) stageState(ctx context.Context, dir string) ([]string, error) {
 	s.scenario.step()
-	return s.scenario.fixture.stageState(ctx, dir)
+	return s.scenario.stageState(ctx, dir)
 }
 
 func (s steppingSite) stageHosts(context.Context, string) (map[string]string, error) {
