@@ -168,6 +168,10 @@ func (n *node) restore(t rapid.TB, saved sitebackup.Volume, pool, fsType string)
 // wantIdentical restores a backup and compares it with the current files of its volume. It returns the number of attempts.
 func (n *node) wantIdentical(t rapid.TB, source *volume, saved sitebackup.Volume) (attempts int) {
 	t.Helper()
+	// If a write to a full btrfs fails, the file has a new time in memory that never reaches the disk, not even by a freeze.
+	if saved.Method != sitebackup.MethodLive {
+		source.unmount(t)
+	}
 	source.mount(t)
 	want := listTree(t, source.root)
 	restored, attempts := n.restore(t, saved, source.poolName, source.FSType)
