@@ -33,7 +33,9 @@ type counts struct{ files, dirs, bytes uint64 }
 // inventory is the result of reading a volume's metadata independently of restic. Paths are relative to the volume's root.
 type inventory struct {
 	counts
-	footprint sitebackup.Footprint
+	// specialFiles counts the symbolic links, devices and FIFOs.
+	specialFiles uint64
+	footprint    sitebackup.Footprint
 	// deepDirs are the directories that must be saved under a shorter path. Each precedes those that contain it.
 	deepDirs []string
 	sparse   map[fileID]*sparseFile
@@ -94,6 +96,7 @@ func (s *scanner) visit(ctx context.Context, parent *os.File, name string) (long
 	case unix.S_IFREG:
 		err = s.visitFile(parent, name, id, &stat)
 	default:
+		s.specialFiles++
 		s.addToFootprint(int64(stat.Blocks)*512, 1)
 		if first, ok := s.firstNames[id]; ok {
 			e.LinkTo = []byte(first)
@@ -117,7 +120,7 @@ func (s *scanner) visit(ctx context.Context, parent *os.File, name string) (long
 	if e.LinkTo == nil && e.Xattrs == nil && e.Modified == nil && e.Flags == 0 {
 		return longestPath, nil
 	}
-	e.Path = []byte(s.path())
+	e.Path, e.Type = []byte(s.path()), uint32(stat.Mode&unix.S_IFMT)
 	return longestPath, s.supplement.add(e)
 }
 

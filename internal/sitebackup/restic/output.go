@@ -83,8 +83,8 @@ type errorLog struct {
 	localFailure bool
 	// incomplete is set if restic has left something out, but may still exit with 0.
 	incomplete bool
-	// onNoSpace, if set, receives the error about a file that does not fit into the target of a restore.
-	onNoSpace func(error)
+	// abortRestore, if set, receives the error about a file that does not fit into the target, or whose path is too long.
+	abortRestore func(error)
 }
 
 // unreadableXattrText begins restic's only report of an attribute that it leaves out.
@@ -105,8 +105,12 @@ func (l *errorLog) add(line []byte) {
 	}
 	isLocal := strings.Contains(text, workDirPrefix)
 	text = shortenMiddle(strings.ReplaceAll(text, "\n", `\n`))
-	if l.onNoSpace != nil && !isLocal && (strings.HasSuffix(text, syscall.ENOSPC.Error()) || strings.HasSuffix(text, syscall.EDQUOT.Error())) {
-		l.onNoSpace(fmt.Errorf("%w: %s", ErrNoSpace, text))
+	switch {
+	case l.abortRestore == nil || isLocal:
+	case strings.HasSuffix(text, syscall.ENOSPC.Error()), strings.HasSuffix(text, syscall.EDQUOT.Error()):
+		l.abortRestore(fmt.Errorf("%w: %s", ErrNoSpace, text))
+	case strings.HasSuffix(text, syscall.ENAMETOOLONG.Error()):
+		l.abortRestore(fmt.Errorf("%w: %s", errPathTooLong, text))
 	}
 	// restic's advice to repair does not apply, because the next backup starts a new repository.
 	if text != "" && !slices.Contains(l.lines, text) && !strings.Contains(text, " repair") {

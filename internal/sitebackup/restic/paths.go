@@ -51,6 +51,45 @@ func openParent(root *os.File, path string) (parent *os.File, name string, err e
 	return parent, name, err
 }
 
+// changeName calls change with the parent and the name of a path, and keeps the parent's modification time.
+func changeName(root *os.File, path string, change func(parent *os.File, name string) error) error {
+	parent, name, err := openParent(root, path)
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	return keepTimes(parent, func() error { return change(parent, name) })
+}
+
+// keepTimes undoes the effect of a successful change on a directory's times.
+func keepTimes(dir *os.File, change func() error) error {
+	var stat unix.Stat_t
+	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
+		return err
+	}
+	if err := change(); err != nil {
+		return err
+	}
+	return unix.UtimesNanoAt(int(dir.Fd()), ".", []unix.Timespec{stat.Atim, stat.Mtim}, 0)
+}
+
+func removeAll(parent *os.File, name string) error { return os.RemoveAll(pathBelow(parent, name)) }
+
+// replaceWithLink replaces a file with a hard link to first.
+func replaceWithLink(root *os.File, path, first string) error {
+	firstParent, firstName, err := openParent(root, first)
+	if err != nil {
+		return err
+	}
+	defer firstParent.Close()
+	return changeName(root, path, func(parent *os.File, name string) error {
+		if err := unix.Unlinkat(int(parent.Fd()), name, 0); err != nil {
+			return err
+		}
+		return unix.Linkat(int(firstParent.Fd()), firstName, int(parent.Fd()), name, 0)
+	})
+}
+
 // pathBelow returns a short path for the system calls that take no directory descriptor. With the name "", it leads to the
 // open file itself.
 func pathBelow(dir *os.File, name string) string {

@@ -71,7 +71,7 @@ func (r Repository) run(ctx context.Context, c command) (err error) {
 	}
 	var log errorLog
 	if c.args[0] == "restore" { // restic would download all remaining files too.
-		log.onNoSpace = abort
+		log.abortRestore = abort
 	}
 	err = r.execute(ctx, abort, work, c, &lineWriter{handle: log.add})
 	unanswered := server.stop(ctx)

@@ -21,7 +21,10 @@ var ErrDamaged = errors.New("the backup data is damaged")
 // ErrNoSpace means that the target of a restore is full.
 var ErrNoSpace = errors.New("the files do not fit")
 
-var errIncomplete = errors.New("the snapshot is incomplete")
+var (
+	errIncomplete  = errors.New("the snapshot is incomplete")
+	errPathTooLong = errors.New("restic cannot create a file")
+)
 
 // hostName replaces the real host name in keys and snapshots, because the host that writes a repository can change.
 const hostName = "tripod"

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -35,6 +36,8 @@ const (
 // entry is a line of the index. Paths are relative to the volume's root, and need not be UTF-8.
 type entry struct {
 	Path []byte `json:"path"`
+	// Type has the file's S_IFMT bits. It is 0 in the entries that move or pack a file.
+	Type uint32 `json:"type,omitempty"`
 	// Holder is the subdirectory of the supplement that has this directory.
 	Holder string `json:"holder,omitempty"`
 	// Packed is set for a file whose data is next in the supplement's packed file.
@@ -88,8 +91,23 @@ func newSupplement(tempDir, volumeDir string) (*supplement, error) {
 		workdir.Remove(work)
 		return nil, err
 	}
+	removeStaleLinks(filepath.Dir(volumeDir))
 	name := supplementPrefix + strings.ToLower(rand.Text()) // A pod cannot give a file the same name.
 	return &supplement{name: name, volumeDir: volumeDir, work: work, index: index, buffer: bufio.NewWriter(index)}, nil
+}
+
+// removeStaleLinks removes the links of killed processes. A link that is in use leads to a directory.
+func removeStaleLinks(dir string) {
+	entries, _ := os.ReadDir(dir) // A remaining link does no harm.
+	for _, e := range entries {
+		if e.Type() != fs.ModeSymlink || !strings.HasPrefix(e.Name(), supplementPrefix) {
+			continue
+		}
+		link := filepath.Join(dir, e.Name())
+		if _, err := os.Stat(link); errors.Is(err, fs.ErrNotExist) {
+			_ = os.Remove(link)
+		}
+	}
 }
 
 func (s *supplement) link() string { return filepath.Join(filepath.Dir(s.volumeDir), s.name) }

@@ -2,7 +2,9 @@ package restic
 
 import (
 	"bufio"
+	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,7 +25,7 @@ func (s *supplementInfo) restoreArguments() []string {
 		return nil
 	}
 	args, dir := []string{"--exclude-xattr=*\uFFFD*"}, "--exclude=/"+s.Name
-	if s.HasDirs {
+	if s.HasDirs || s.HasPacked {
 		return append(args, dir+"/"+indexName, dir+"/"+packedName)
 	}
 	return append(args, dir)
@@ -34,6 +36,8 @@ type supplementRestore struct {
 	supplementInfo
 	root, index *os.File
 	packed      io.Reader
+	// unpacked has the temporary path of each packed file, by its first name.
+	unpacked map[string]string
 }
 
 // applySupplement completes a directory that restic has restored.
@@ -43,7 +47,7 @@ func (r Repository) applySupplement(ctx context.Context, snapshot string, info s
 		return fmt.Errorf("create a directory for restic: %w", err)
 	}
 	defer workdir.Remove(work)
-	s := supplementRestore{supplementInfo: info, root: root}
+	s := supplementRestore{supplementInfo: info, root: root, unpacked: map[string]string{}}
 	if s.index, err = os.Create(filepath.Join(work.Name(), indexName)); err != nil {
 		return err
 	}
@@ -61,8 +65,21 @@ func (r Repository) applySupplement(ctx context.Context, snapshot string, info s
 		s.packed = bufio.NewReader(reader)
 	}
 	// Each step needs the results of the earlier ones, and the flags can forbid all further changes.
-	for _, step := range []func(entry) error{s.moveDir, s.unpackFile, s.link, s.setAttributes, s.setFlags} {
-		if err := s.forEachEntry(ctx, step); err != nil {
+	if err := s.forEachEntry(ctx, s.unpackFile); err != nil {
+		return err
+	}
+	if err := s.runSteps(ctx, s.moveDir, s.linkPackedFile); err != nil {
+		return err
+	}
+	if err := changeName(root, s.Name, removeAll); err != nil {
+		return markNoSpace(fmt.Errorf("remove %s: %w", s.Name, err))
+	}
+	return s.runSteps(ctx, s.linkSpecialFile, s.setAttributes, s.setFlags)
+}
+
+func (s supplementRestore) runSteps(ctx context.Context, steps ...func(entry) error) error {
+	for _, step := range steps {
+		if err := s.forEachEntry(ctx, func(e entry) error { return s.applyEntry(e, step) }); err != nil {
 			return err
 		}
 	}
@@ -81,38 +98,63 @@ func (s supplementRestore) forEachEntry(ctx context.Context, step func(entry) er
 		if err := decoder.Decode(&e); err != nil {
 			return fmt.Errorf("decode the index of %s: %w", s.Name, err)
 		}
-		err := step(e)
-		// A live file can have changed between the scan and its backup.
-		if mayBeGone := s.Live && e.Holder == "" && e.Packed == nil; err == nil || mayBeGone && hasVanished(err) {
-			continue
+		if err := step(e); err != nil {
+			return markNoSpace(&fs.PathError{Op: "restore", Path: shortenMiddle(string(e.Path)), Err: err})
 		}
-		err = &fs.PathError{Op: "restore", Path: shortenMiddle(string(e.Path)), Err: err}
-		return markNoSpace(err)
 	}
 	return nil
 }
 
-// changeName calls change with the parent and the name of a path, and keeps the parent's modification time.
-func (s supplementRestore) changeName(path string, change func(parent *os.File, name string) error) error {
-	parent, name, err := openParent(s.root, path)
-	if err != nil {
+// applyEntry skips the entry of a live volume if its pod deleted or replaced the file or a parent between the scan and restic.
+// The snapshot then has the newer state.
+func (s supplementRestore) applyEntry(e entry, step func(entry) error) error {
+	if !s.Live {
+		return step(e)
+	}
+	if e.Type != 0 {
+		file, err := describeFile(s.root, string(e.Path))
+		if hasVanished(err) || err == nil && file.mode&unix.S_IFMT != e.Type {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	// A name exists already if the scan met it twice while it was replaced.
+	if err := step(e); !hasVanished(err) && !errors.Is(err, fs.ErrExist) {
 		return err
+	}
+	return nil
+}
+
+// fileDescription has all that a special file consists of, except for its owner, times and attributes.
+type fileDescription struct {
+	mode       uint32
+	device     uint64
+	linkTarget string
+}
+
+func describeFile(root *os.File, path string) (fileDescription, error) {
+	parent, name, err := openParent(root, path)
+	if err != nil {
+		return fileDescription{}, err
 	}
 	defer parent.Close()
 	var stat unix.Stat_t
-	if err := unix.Fstat(int(parent.Fd()), &stat); err != nil {
-		return err
+	if err := unix.Fstatat(int(parent.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return fileDescription{}, err
 	}
-	if err := change(parent, name); err != nil {
-		return err
+	file := fileDescription{mode: stat.Mode, device: stat.Rdev}
+	if stat.Mode&unix.S_IFMT == unix.S_IFLNK {
+		file.linkTarget, err = os.Readlink(pathBelow(parent, name))
 	}
-	return unix.UtimesNanoAt(int(parent.Fd()), ".", []unix.Timespec{stat.Atim, stat.Mtim}, 0)
+	return file, err
 }
 
 // createName is like changeName for what only the supplement has. The parents of such a file in a live volume can have
 // been deleted or renamed before restic read them, so it creates those that are missing.
 func (s supplementRestore) createName(path string, create func(parent *os.File, name string) error) error {
-	err := s.changeName(path, create)
+	err := changeName(s.root, path, create)
 	if !s.Live || !errors.Is(err, unix.ENOENT) {
 		return err
 	}
@@ -120,11 +162,11 @@ func (s supplementRestore) createName(path string, create func(parent *os.File, 
 		if path[end] != '/' {
 			continue
 		}
-		if err := s.changeName(path[:end], makeDirLikeParent); err != nil && !errors.Is(err, unix.EEXIST) {
+		if err := changeName(s.root, path[:end], makeDirLikeParent); err != nil && !errors.Is(err, unix.EEXIST) {
 			return err
 		}
 	}
-	return s.changeName(path, create)
+	return changeName(s.root, path, create)
 }
 
 func makeDirLikeParent(parent *os.File, name string) error {
@@ -138,10 +180,6 @@ func makeDirLikeParent(parent *os.File, name string) error {
 	return metadata{UID: stat.Uid, GID: stat.Gid, Mode: stat.Mode &^ unix.S_IFMT, Modified: stat.Mtim.Nano()}.apply(pathBelow(parent, name))
 }
 
-func removeEmptyDir(parent *os.File, name string) error {
-	return unix.Unlinkat(int(parent.Fd()), name, unix.AT_REMOVEDIR)
-}
-
 func (s supplementRestore) moveDir(e entry) error {
 	if e.Holder == "" {
 		return nil
@@ -151,21 +189,16 @@ func (s supplementRestore) moveDir(e entry) error {
 		return err
 	}
 	defer holder.Close()
-	err = s.createName(string(e.Path), func(parent *os.File, name string) error {
+	// A live directory is missing if it was deleted. Its parents must not be created then.
+	if _, err := describeFile(holder, filepath.Base(string(e.Path))); err != nil {
+		return err
+	}
+	return s.createName(string(e.Path), func(parent *os.File, name string) error {
 		return unix.Renameat(int(holder.Fd()), name, int(parent.Fd()), name)
 	})
-	if err != nil {
-		return err
-	}
-	if err := s.changeName(s.Name+"/"+e.Holder, removeEmptyDir); err != nil {
-		return err
-	}
-	if err := s.changeName(s.Name, removeEmptyDir); !errors.Is(err, unix.ENOTEMPTY) { // The last move removes it.
-		return err
-	}
-	return nil
 }
 
+// unpackFile writes to the supplement's directory, because any of a live file's names may have become impossible.
 func (s supplementRestore) unpackFile(e entry) error {
 	if e.Packed == nil {
 		return nil
@@ -173,43 +206,54 @@ func (s supplementRestore) unpackFile(e entry) error {
 	if s.packed == nil {
 		return errors.New("the snapshot has no packed data")
 	}
-	return s.createName(string(e.Path), func(parent *os.File, name string) error {
-		file, err := openBelow(parent, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		err = unix.Fremovexattr(int(file.Fd()), "system.posix_acl_access") // The parent's default ACL has created it.
-		if err != nil && !errors.Is(err, unix.ENODATA) && !errors.Is(err, unix.ENOTSUP) {
-			return err
-		}
-		if err := unpackExtents(s.packed, file, e.Packed.Size); err != nil {
-			return err
-		}
-		return e.Packed.apply(pathBelow(file, ""))
-	})
-}
-
-// link replaces the separate file that restic may have restored.
-func (s supplementRestore) link(e entry) error {
-	if e.LinkTo == nil {
-		return nil
-	}
-	firstParent, firstName, err := openParent(s.root, string(e.LinkTo))
+	path := s.Name + "/" + rand.Text()
+	file, err := openBelow(s.root, path, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
 	if err != nil {
 		return err
 	}
-	defer firstParent.Close()
-	var stat unix.Stat_t
-	if err := unix.Fstatat(int(firstParent.Fd()), firstName, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	defer file.Close()
+	err = unix.Fremovexattr(int(file.Fd()), "system.posix_acl_access") // The parent's default ACL has created it.
+	if err != nil && !errors.Is(err, unix.ENODATA) && !errors.Is(err, unix.ENOTSUP) {
 		return err
 	}
-	return s.changeName(string(e.Path), func(parent *os.File, name string) error {
-		if err := unix.Unlinkat(int(parent.Fd()), name, 0); err != nil && !errors.Is(err, unix.ENOENT) {
-			return err
-		}
-		return unix.Linkat(int(firstParent.Fd()), firstName, int(parent.Fd()), name, 0)
+	if err := unpackExtents(s.packed, file, e.Packed.Size); err != nil {
+		return err
+	}
+	s.unpacked[string(e.Path)] = path
+	return e.Packed.apply(pathBelow(file, ""))
+}
+
+func (s supplementRestore) linkPackedFile(e entry) error {
+	firstName := e.LinkTo
+	if e.Packed != nil {
+		firstName = e.Path
+	}
+	path, ok := s.unpacked[string(firstName)]
+	if !ok || e.Type != 0 {
+		return nil
+	}
+	return s.createName(string(e.Path), func(parent *os.File, name string) error {
+		return unix.Linkat(int(s.root.Fd()), path, int(parent.Fd()), name, 0)
 	})
+}
+
+// linkSpecialFile replaces the separate file that restic has restored.
+func (s supplementRestore) linkSpecialFile(e entry) error {
+	if e.LinkTo == nil || e.Type == 0 {
+		return nil
+	}
+	first, err := describeFile(s.root, string(e.LinkTo))
+	if err != nil {
+		return err
+	}
+	file, err := describeFile(s.root, string(e.Path))
+	if err != nil {
+		return err
+	}
+	if s.Live && (file != first || bytes.Equal(e.Path, e.LinkTo)) { // The pod has replaced one of them.
+		return nil
+	}
+	return replaceWithLink(s.root, string(e.Path), string(e.LinkTo))
 }
 
 func (s supplementRestore) setAttributes(e entry) error {
@@ -247,7 +291,7 @@ func (s supplementRestore) setFlags(e entry) error {
 	if err := unix.Fstatat(int(parent.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return err
 	}
-	if !canSetFlags(stat.Mode) { // A pod has replaced a live file. Opening a device could have any effect on the host.
+	if !canSetFlags(stat.Mode) { // Opening a device could have any effect on the host.
 		return nil
 	}
 	file, err := openBelow(parent, name, unix.O_RDONLY)

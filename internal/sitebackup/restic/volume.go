@@ -64,13 +64,32 @@ func (r Repository) BackupVolume(ctx context.Context, dir string, options Volume
 	if err != nil {
 		return sitebackup.Data{}, sitebackup.Footprint{}, err
 	}
-	// restic silently skips a listed file that the file system then reports as missing.
-	if !options.Live && saved != in.counts {
-		return sitebackup.Data{}, sitebackup.Footprint{}, fmt.Errorf(
-			"restic saved %d files with %d bytes in %d directories, but the volume has %d files with %d bytes in %d directories: "+
-				"check the volume's file system, and repeat the backup", saved.files, saved.bytes, saved.dirs, in.files, in.bytes, in.dirs)
+	if !options.Live {
+		if err := r.checkComplete(ctx, data.Snapshot, saved, in); err != nil {
+			return sitebackup.Data{}, sitebackup.Footprint{}, err
+		}
 	}
 	return data, in.footprint, nil
+}
+
+// checkComplete is needed because restic silently skips a listed file that the file system then reports as missing.
+func (r Repository) checkComplete(ctx context.Context, snapshot string, saved counts, in inventory) error {
+	const advice = "check the volume's file system, and repeat the backup"
+	if saved != in.counts {
+		return fmt.Errorf("restic saved %d files with %d bytes in %d directories, but the volume has %d files with %d bytes in %d directories: %s",
+			saved.files, saved.bytes, saved.dirs, in.files, in.bytes, in.dirs, advice)
+	}
+	if in.specialFiles == 0 { // The summary does not count them, so restic must read the snapshot's directories.
+		return nil
+	}
+	size, err := r.measure(ctx, snapshot)
+	if err != nil {
+		return err
+	}
+	if special := size.Files - int64(saved.files+saved.dirs); special != int64(in.specialFiles) {
+		return fmt.Errorf("restic saved %d symbolic links and special files, but the volume has %d: %s", special, in.specialFiles, advice)
+	}
+	return nil
 }
 
 func takeInventory(ctx context.Context, dir string, options VolumeOptions, s *supplement) (inventory, error) {

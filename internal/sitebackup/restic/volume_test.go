@@ -19,12 +19,21 @@ func (f fixture) wrapped(t *testing.T, script string) fixture {
 	return f
 }
 
+// leavingOut returns a script for wrapped whose backups lack a file.
+func leavingOut(name string) string {
+	return `if [ "$2" = backup ]; then set -- "$@" --exclude=` + name + `; fi; exec "$restic" "$@"`
+}
+
 func TestBackupVolume_FailsIfResticLeavesSomethingOut(t *testing.T) {
 	f, source := newFixture(t), t.TempDir()
-	shell(t, source, "mkdir dir; touch file other")
+	shell(t, source, "mkdir dir; touch file other; ln -s file link; mkfifo fifo")
+	_, _, err := f.BackupVolume(t.Context(), source, restic.VolumeOptions{})
+	must(t, err)
 	for name, c := range map[string]struct{ script, want string }{
-		"an empty file":      {script: `exec "$restic" "$@" --exclude=file`, want: "restic saved 1 files"},
-		"an empty directory": {script: `exec "$restic" "$@" --exclude=dir`, want: "in 0 directories"},
+		"an empty file":      {script: leavingOut("file"), want: "restic saved 1 files"},
+		"an empty directory": {script: leavingOut("dir"), want: "in 0 directories"},
+		"a symbolic link":    {script: leavingOut("link"), want: "restic saved 1 symbolic links and special files, but the volume has 2"},
+		"a FIFO":             {script: leavingOut("fifo"), want: "restic saved 1 symbolic links and special files, but the volume has 2"},
 		"an attribute":       {script: `echo "can not obtain extended attribute user.a for file:" >&2; exec "$restic" "$@"`, want: "incomplete"},
 	} {
 		_, _, err := f.wrapped(t, c.script).BackupVolume(t.Context(), source, restic.VolumeOptions{})
@@ -77,6 +86,46 @@ func TestRestoreDir_LiveVolumeWhoseDirectoriesWereDeletedAfterTheScan(t *testing
 	deleting := f.wrapped(t, `rm -r tmp; mv old new; exec "$restic" "$@"`)
 	data, _, err := deleting.BackupVolume(t.Context(), source, restic.VolumeOptions{Live: true})
 	must(t, err)
-	must(t, f.RestoreDir(t.Context(), data.Snapshot, "", target))
+	must(t, f.RestoreVolume(t.Context(), data.Snapshot, target))
 	shell(t, target, `[ "$(cat kept)" = text ] && [ "$(head -c 4 image)" = data ] && [ "$(stat -c %s image)" = $((17 << 30)) ]`)
+}
+
+// BackupDir saves a directory as 0.2.0 saved a volume.
+func TestRestoreVolume_PathsThatFitOnlyWithoutTheTarget(t *testing.T) {
+	f, source, target := newFixture(t), t.TempDir(), t.TempDir()
+	root, err := os.OpenRoot(source)
+	must(t, err)
+	defer root.Close()
+	// pathOf returns a path of the given length, and creates its parents.
+	pathOf := func(start string, length int) string {
+		dir := start + strings.Repeat("/"+strings.Repeat("d", 199), (length-len(start)-2)/200)
+		must(t, root.MkdirAll(dir, 0o750))
+		return dir + "/" + strings.Repeat("f", length-len(dir)-1)
+	}
+	const odd = "a/b/[*]:\n/0123456789/\xff\n"
+	longest, twin, sibling := pathOf(odd, 4095), pathOf("1/3/5/7/9/b/d/f/h/j", 4095), pathOf(strings.ReplaceAll(odd, "\xff", "\xfe"), 4090)
+	must(t, root.WriteFile(longest, []byte("linked"), 0o640))
+	must(t, root.Link(longest, twin))
+	must(t, root.Link(longest, "z"))
+	must(t, root.WriteFile(sibling, []byte("separate"), 0o600))
+	must(t, root.Symlink("z", pathOf(odd, 4094)))
+	must(t, root.MkdirAll(pathOf(odd, 4093), 0o700))
+	shell(t, source, "truncate -s 64M sparse")
+
+	must(t, f.RestoreVolume(t.Context(), f.backup(t, source, "").Snapshot, target))
+	const describe = `export LC_ALL=C; find . -printf '%p %y %m %T@ %n %l\n' | sort; find . -type f -execdir cksum {} + | sort`
+	if got, want := shell(t, target, describe), shell(t, source, describe); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+	shell(t, target, `[ "$(stat -c %b sparse)" -lt 4096 ]`)
+}
+
+func TestBackupVolume_RemovesTheLinkOfAKilledBackup(t *testing.T) {
+	f, mounts := newFixture(t), t.TempDir()
+	shell(t, mounts, "mkdir volume; ln -s missing .tripod-supplement-killed; ln -s volume .tripod-supplement-running")
+	_, _, err := f.BackupVolume(t.Context(), mounts+"/volume", restic.VolumeOptions{})
+	must(t, err)
+	if got, want := shell(t, mounts, "LC_ALL=C ls -A"), ".tripod-supplement-running\nvolume\n"; got != want {
+		t.Errorf("got the files %q, want %q", got, want)
+	}
 }
