@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/disks/capture"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
+	"github.com/tripod-cluster/tripod/internal/sitebackup/transfer"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
 )
@@ -27,6 +28,7 @@ func (e exitCode) Error() string { return fmt.Sprintf("exit status %d", int(e)) 
 
 func main() {
 	capture.RunFreezeProcessIfRequested()
+	transfer.RunIfRequested()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	err := command().ExecuteContext(ctx)

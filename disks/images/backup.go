@@ -36,7 +36,7 @@ func (p *Pool) LockSource(ctx context.Context, name string) (backuppool.Source, 
 		return backuppool.Source{}, err
 	}
 	c := &backupCopy{pool: p, source: f, meta: m, size: size, reflink: p.checkReflink() == nil, wanted: context.Background()}
-	s := backuppool.Source{Volume: m.toVolume(name, size), Snapshots: c.reflink, Reserve: c.reserve}
+	s := backuppool.Source{Volume: m.toVolume(name, size), SectorBytes: m.SectorSize, Snapshots: c.reflink, Reserve: c.reserve}
 	var release func()
 	if device != nil {
 		s.Device, release = device.File, func() { device.Close() }

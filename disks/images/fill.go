@@ -13,7 +13,7 @@ import (
 )
 
 // BeginFill opens an empty volume for a restore. The device is nil if the volume has been filled already.
-func (p *Pool) BeginFill(ctx context.Context, name string) (disks.Volume, disks.Device, error) {
+func (p *Pool) BeginFill(ctx context.Context, name string, sectorBytes int) (disks.Volume, disks.Device, error) {
 	f, done, err := p.lockAndOpenImage(ctx, "restored", name)
 	if err != nil {
 		return disks.Volume{}, nil, err
@@ -34,12 +34,15 @@ func (p *Pool) BeginFill(ctx context.Context, name string) (disks.Volume, disks.
 		return v, nil, err
 	}
 	if m.Fill == backuppool.FillStarted {
-		err = p.eraseImage(ctx, f.Name(), m, size)
-	} else {
-		m.Fill = backuppool.FillStarted
-		err = writeMeta(p.path("volumes", name), m)
+		if err := p.eraseImage(ctx, f.Name(), m, size); err != nil {
+			return v, nil, fmt.Errorf("erase volume %s for a restore: %w", name, err)
+		}
 	}
-	if err != nil {
+	m.Fill = backuppool.FillStarted
+	if m.FSType == "" && sectorBytes != 0 {
+		m.SectorSize = sectorBytes
+	}
+	if err := writeMeta(p.path("volumes", name), m); err != nil {
 		return v, nil, fmt.Errorf("prepare volume %s for a restore: %w", name, err)
 	}
 	d, err := p.attach(ctx, name, m)

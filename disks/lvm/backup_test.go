@@ -65,14 +65,14 @@ func TestGroup_FillStartsOverAndCompletesOnce(t *testing.T) {
 		for name, p := range map[string]*Pool{"a": thick, "b": thin} {
 			must[disks.Volume](t)(p.Create(ctx, disks.VolumeSpec{Name: name, Size: 8 * mib}))
 			for range 2 {
-				_, d, err := p.BeginFill(ctx, name)
+				_, d, err := p.BeginFill(ctx, name, 0)
 				replaceFirstByte(t, opened(d, err), 0, 1)
 				if _, err := p.Open(ctx, name); disks.CodeOf(err) != disks.FailedPrecondition {
 					t.Errorf("open an unfinished volume: got %v, want a refusal", err)
 				}
 			}
 			noError(t, p.FinishFill(ctx, name))
-			if _, d, err := p.BeginFill(ctx, name); d != nil || err != nil {
+			if _, d, err := p.BeginFill(ctx, name, 0); d != nil || err != nil {
 				t.Errorf("fill again: got %v, %v, want nothing to do", d, err)
 			}
 			if err := p.DeleteUntouched(ctx, name); disks.CodeOf(err) != disks.AlreadyExists {
@@ -82,7 +82,7 @@ func TestGroup_FillStartsOverAndCompletesOnce(t *testing.T) {
 
 			must[disks.Volume](t)(p.Create(ctx, disks.VolumeSpec{Name: name + "-used", Size: 8 * mib}))
 			replaceFirstByte(t, opened(p.Open(ctx, name+"-used")), 0, 1)
-			if _, _, err := p.BeginFill(ctx, name+"-used"); disks.CodeOf(err) != disks.AlreadyExists {
+			if _, _, err := p.BeginFill(ctx, name+"-used", 0); disks.CodeOf(err) != disks.AlreadyExists {
 				t.Errorf("fill a used volume: got %v, want a refusal", err)
 			}
 		}

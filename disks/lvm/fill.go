@@ -8,8 +8,8 @@ import (
 )
 
 // BeginFill opens an empty volume for a restore. The device is nil if the volume has been filled already. The volume
-// keeps its untouched tag until FinishFill.
-func (p *Pool) BeginFill(ctx context.Context, name string) (disks.Volume, disks.Device, error) {
+// keeps its untouched tag until FinishFill. Its sector size is that of its disks.
+func (p *Pool) BeginFill(ctx context.Context, name string, _ int) (disks.Volume, disks.Device, error) {
 	unlock, err := p.locks.Take(ctx, "restored", "", volumePrefix+name)
 	if err != nil {
 		return disks.Volume{}, nil, err

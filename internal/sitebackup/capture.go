@@ -24,7 +24,7 @@ type VolumeDriver interface {
 	Capture(context.Context, CaptureRequest) (Capture, error)
 	// Fill calls write with the directory or device of a new volume, and then flushes and releases it. It refuses a
 	// volume to which anything but Fill has written. After a successful Fill, it returns nil without calling write.
-	Fill(ctx context.Context, handle string, write func(View) error) error
+	Fill(ctx context.Context, request FillRequest, write func(View) error) error
 	// Recover thaws, unmounts and deletes what an earlier process left behind.
 	Recover(context.Context) error
 }
@@ -55,6 +55,13 @@ type CaptureVolume struct {
 	Live   bool   `json:"live,omitempty"`
 }
 
+// FillRequest names the volume to fill.
+type FillRequest struct {
+	Handle string
+	// SectorBytes is the sector size that a raw block volume keeps from then on, if its pool can choose one. 0 means any.
+	SectorBytes int
+}
+
 // Capture holds read-only views until Release is called.
 type Capture struct {
 	Views   []View
@@ -69,8 +76,10 @@ type View struct {
 	Path  string
 	Block bool
 	// Bytes is the exact size of a raw block volume, or the used space of a file system.
-	Bytes  int64
-	Method Method
+	Bytes int64
+	// SectorBytes is the logical sector size of a raw block volume, or 0 if it has none yet.
+	SectorBytes int
+	Method      Method
 	// MountID is set if the volume's file system was mounted and frozen. Until the host restarts, no other mount has the
 	// same ID. Between two views with the same ID, no write can have lost its update of the file's change time.
 	MountID string

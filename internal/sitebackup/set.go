@@ -42,6 +42,8 @@ type Data struct {
 	Snapshot   string `json:"snapshot"`
 	Bytes      int64  `json:"bytes"`
 	AddedBytes int64  `json:"addedBytes"`
+	// SectorBytes is the logical sector size of a raw block volume, or 0 if it was not recorded.
+	SectorBytes int `json:"sectorBytes,omitempty"`
 }
 
 // Claim names a PVC.

@@ -17,8 +17,8 @@ type Pool interface {
 	// LockSource keeps a volume from being opened, expanded or deleted.
 	LockSource(ctx context.Context, name string) (Source, error)
 	// BeginFill marks a new volume as being restored, erases what an earlier attempt wrote, and opens it. The device is
-	// nil if the volume has been filled already.
-	BeginFill(ctx context.Context, name string) (disks.Volume, disks.Device, error)
+	// nil if the volume has been filled already. A raw block volume keeps sectorBytes, unless that is 0 or the pool cannot choose.
+	BeginFill(ctx context.Context, name string, sectorBytes int) (disks.Volume, disks.Device, error)
 	// FinishFill makes the volume available to pods. The caller has flushed its data.
 	FinishFill(ctx context.Context, name string) error
 }
@@ -28,6 +28,8 @@ type Source struct {
 	Volume disks.Volume
 	// Device is open until Unlock is called. It is nil if the volume is not attached.
 	Device *os.File
+	// SectorBytes is the sector size of a raw block volume that is not attached, or 0 if it has none yet.
+	SectorBytes int
 	// SelfFreezing means that Copy.Take freezes the file system itself, and may fail if it is frozen already.
 	SelfFreezing bool
 	// Snapshots means that Copy.Take copies no data.

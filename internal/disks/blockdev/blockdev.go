@@ -32,6 +32,15 @@ func Number(device *os.File) (uint64, error) {
 	return st.Rdev, nil
 }
 
+// SectorBytes returns the logical sector size of an open block device.
+func SectorBytes(device *os.File) (int, error) {
+	size, err := unix.IoctlGetUint32(int(device.Fd()), unix.BLKSSZGET)
+	if err != nil {
+		return 0, fmt.Errorf("read the sector size of %s: %w", device.Name(), err)
+	}
+	return int(size), nil
+}
+
 func isDevice(path string, device uint64) bool {
 	var st unix.Stat_t
 	return unix.Stat(path, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFBLK && st.Rdev == device

@@ -173,7 +173,7 @@ func TestFreezeTargets_PausePodsOnlyIfNeeded(t *testing.T) {
 func TestRecover_UnmountsAnInterruptedFill(t *testing.T) {
 	f := newFixture(t, "ext4")
 	f.create("v", "ext4")
-	_, device, err := f.pool.BeginFill(t.Context(), "v")
+	_, device, err := f.pool.BeginFill(t.Context(), "v", 0)
 	check(t, err)
 	check(t, errors.Join(mount(device.Name(), f.mountPoint("p/v"), "ext4", 0, ""), device.Close()))
 	check(t, f.Recover(t.Context()))

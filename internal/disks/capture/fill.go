@@ -9,22 +9,23 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/disks/filesystem"
+	"github.com/tripod-cluster/tripod/internal/disks/blockdev"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 // Fill restores a new volume, which no pod can use until it has succeeded. After a failure, the next call starts with an
 // empty volume again.
-func (d *Driver) Fill(ctx context.Context, handle string, write func(sitebackup.View) error) error {
-	pool, name, err := d.resolve(handle)
+func (d *Driver) Fill(ctx context.Context, request sitebackup.FillRequest, write func(sitebackup.View) error) error {
+	pool, name, err := d.resolve(request.Handle)
 	if err != nil {
 		return err
 	}
-	unlock, err := d.locks.Take(ctx, "restored", "", handle)
+	unlock, err := d.locks.Take(ctx, "restored", "", request.Handle)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	v, device, err := pool.BeginFill(ctx, name)
+	v, device, err := pool.BeginFill(ctx, name, request.SectorBytes)
 	if err != nil || device == nil {
 		return err
 	}
@@ -36,14 +37,22 @@ func (d *Driver) Fill(ctx context.Context, handle string, write func(sitebackup.
 	}
 	defer f.Close()
 	if v.FSType == "" {
-		err = write(sitebackup.View{Path: device.Name(), Block: true, Bytes: v.Size})
+		err = fillDevice(f, v.Size, write)
 	} else {
-		err = fillFileSystem(device.Name(), d.mountPoint(handle), v.FSType, write)
+		err = fillFileSystem(device.Name(), d.mountPoint(request.Handle), v.FSType, write)
 	}
 	if err := errors.Join(err, f.Sync(), context.Cause(ctx)); err != nil {
 		return err
 	}
 	return pool.FinishFill(ctx, name)
+}
+
+func fillDevice(device *os.File, size int64, write func(sitebackup.View) error) error {
+	sectorBytes, err := blockdev.SectorBytes(device)
+	if err != nil {
+		return err
+	}
+	return write(sitebackup.View{Path: device.Name(), Block: true, Bytes: size, SectorBytes: sectorBytes})
 }
 
 func fillFileSystem(device, path, fsType string, write func(sitebackup.View) error) (err error) {

@@ -8,6 +8,10 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
+func newVolume(name string) sitebackup.FillRequest {
+	return sitebackup.FillRequest{Handle: "p/" + name}
+}
+
 func TestFill_StartsOverAndCompletesOnce(t *testing.T) {
 	for _, fsType := range volumeFormats {
 		t.Run("volume="+fsType, func(t *testing.T) {
@@ -15,7 +19,7 @@ func TestFill_StartsOverAndCompletesOnce(t *testing.T) {
 			f.create("v", fsType)
 			check(t, f.pool.Keep(ctx))
 			fail := func(v sitebackup.View) error { return errors.Join(writeData(v.Path, "partial"), interrupted) }
-			if err := f.Fill(ctx, "p/v", fail); !errors.Is(err, interrupted) {
+			if err := f.Fill(ctx, newVolume("v"), fail); !errors.Is(err, interrupted) {
 				t.Fatalf("got %v, want %v", err, interrupted)
 			}
 			if _, err := f.pool.Open(ctx, "v"); disks.CodeOf(err) != disks.FailedPrecondition {
@@ -24,11 +28,11 @@ func TestFill_StartsOverAndCompletesOnce(t *testing.T) {
 			if v, err := f.pool.Volume("v"); err != nil || !v.Blank {
 				t.Errorf("got %+v, %v, want a blank volume", v, err)
 			}
-			check(t, f.Fill(ctx, "p/v", func(v sitebackup.View) error {
+			check(t, f.Fill(ctx, newVolume("v"), func(v sitebackup.View) error {
 				wantData(t, v.Path, "")
 				return writeData(v.Path, "all")
 			}))
-			check(t, f.Fill(ctx, "p/v", fail))
+			check(t, f.Fill(ctx, newVolume("v"), fail))
 			if err := f.pool.DeleteUntouched(ctx, "v"); disks.CodeOf(err) != disks.AlreadyExists {
 				t.Errorf("delete a restored volume as untouched: got %v, want a refusal", err)
 			}
@@ -43,7 +47,7 @@ func TestFill_RefusesVolumeWithData(t *testing.T) {
 	device, err := f.pool.Open(t.Context(), "v")
 	check(t, err)
 	check(t, errors.Join(writeData(device.Name(), "old"), device.Close()))
-	err = f.Fill(t.Context(), "p/v", func(v sitebackup.View) error { return writeData(v.Path, "new") })
+	err = f.Fill(t.Context(), newVolume("v"), func(v sitebackup.View) error { return writeData(v.Path, "new") })
 	if disks.CodeOf(err) != disks.AlreadyExists {
 		t.Errorf("got %v, want a refusal", err)
 	}
@@ -57,7 +61,7 @@ func TestFill_AcceptsNewVolumesOnReflinkPools(t *testing.T) {
 			name := "v" + fsType
 			f.create(name, fsType)
 			check(t, f.pool.Keep(t.Context()))
-			check(t, f.Fill(t.Context(), "p/"+name, func(v sitebackup.View) error { return writeData(v.Path, "all") }))
+			check(t, f.Fill(t.Context(), newVolume(name), func(v sitebackup.View) error { return writeData(v.Path, "all") }))
 			wantData(t, f.mustCapture(request(name)).Views[0].Path, "all")
 		}
 	}

@@ -59,6 +59,12 @@ func (v *volume) prepare(ctx context.Context, live bool) (err error) {
 			return err
 		}
 	}
+	v.view.SectorBytes = v.source.SectorBytes
+	if v.source.Device != nil && v.raw() { // The device of the copy can have another size.
+		if v.view.SectorBytes, err = blockdev.SectorBytes(v.source.Device); err != nil {
+			return err
+		}
+	}
 	if live && v.root != nil {
 		v.view.Method = sitebackup.MethodLive
 		return v.mountLiveFiles()

@@ -19,7 +19,11 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/usage"
 )
 
-const disconnectTimeout = time.Minute
+const (
+	disconnectTimeout = time.Minute
+	// rbdSectorBytes is the logical sector size of all RBD devices.
+	rbdSectorBytes = 512
+)
 
 // syncTool flushes in a child process, because that call hangs in the kernel while Ceph is unavailable.
 var syncTool = hosttool.Tool{Name: "sync", Package: "coreutils"}
@@ -152,7 +156,7 @@ func (a *attachment) describe(ctx context.Context, rawBlock bool) (sitebackup.Vi
 		return sitebackup.View{Path: a.Target, Bytes: space.Used}, err
 	}
 	size, err := deviceSize(a.device())
-	return sitebackup.View{Path: a.device(), Block: true, Bytes: size}, err
+	return sitebackup.View{Path: a.device(), Block: true, Bytes: size, SectorBytes: rbdSectorBytes}, err
 }
 
 // flush writes the kernel's cache of a volume to Ceph.
@@ -167,8 +171,8 @@ func (a *attachment) flush(ctx context.Context) error {
 }
 
 // Fill writes to a volume that the leader has just emptied.
-func (d backupDriver) Fill(ctx context.Context, handle string, write func(sitebackup.View) error) error {
-	v, err := d.open(ctx, handle)
+func (d backupDriver) Fill(ctx context.Context, request sitebackup.FillRequest, write func(sitebackup.View) error) error {
+	v, err := d.open(ctx, request.Handle)
 	if err != nil {
 		return err
 	}

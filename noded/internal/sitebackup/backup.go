@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
+	"github.com/tripod-cluster/tripod/internal/sitebackup/transfer"
 )
 
 const releaseTimeout = 5 * time.Minute
@@ -138,36 +137,23 @@ func (b backup) uploadVolumes(ctx context.Context, capture sitebackup.Capture, r
 // hideFileNames moves the names of a volume's files from an error to the journal, because a set's manifest has the error
 // without encryption.
 func (b backup) hideFileNames(volume sitebackup.BackupVolume, err error) error {
-	causes, hasNames := restic.CausesWithoutNames(err)
-	if !hasNames {
+	failure, ok := errors.AsType[*transfer.Error](err)
+	if !ok || !failure.HasNames {
 		return err
 	}
 	b.cfg.Node.Log.Warn("cannot back up a volume", "pvc", volume.Key(), "err", err)
 	return fmt.Errorf("restic cannot save the volume (%s): `journalctl -u noded` on node %s has the details and the names of the files",
-		cmp.Or(strings.Join(causes, ", "), "no known cause"), b.cfg.Node.Name)
+		cmp.Or(strings.Join(failure.Causes, ", "), "no known cause"), b.cfg.Node.Name)
 }
 
 func (b backup) upload(ctx context.Context, volume sitebackup.BackupVolume, view sitebackup.View, capture sitebackup.Capture,
 ) (sitebackup.Data, sitebackup.Footprint, error) {
 	repository := b.gateway.repository(volume.Repository, volume.Password)
 	repository.Progress = func(p sitebackup.Progress) { b.progress.update(volume.Handle, p) }
-	if view.Block {
-		data, err := uploadDevice(ctx, repository, view, b.job.Set)
-		return data, sitebackup.Footprint{}, err
-	}
 	options := restic.VolumeOptions{Tag: b.job.Set, Parent: b.parents.find(volume.Parent, view), Live: view.Method == sitebackup.MethodLive}
-	data, footprint, err := repository.BackupVolume(ctx, view.Path, options)
+	data, footprint, err := transfer.Backup(ctx, repository, view, options)
 	if err == nil {
 		b.parents.replace(volume.Parent, restic.Parent{Snapshot: data.Snapshot, From: capture.Time, To: capture.Time.Add(capture.Pause)}, view)
 	}
 	return data, footprint, err
-}
-
-func uploadDevice(ctx context.Context, repository restic.Repository, view sitebackup.View, set string) (sitebackup.Data, error) {
-	device, err := os.Open(view.Path)
-	if err != nil {
-		return sitebackup.Data{}, err
-	}
-	defer device.Close()
-	return repository.BackupStream(ctx, sitebackup.BlockVolumePath, io.LimitReader(device, view.Bytes), view.Bytes, restic.BackupOptions{Tag: set})
 }

@@ -137,8 +137,8 @@ func (h *fakeHost) Capture(ctx context.Context, request sitebackup.CaptureReques
 	return capture, nil
 }
 
-func (h *fakeHost) Fill(_ context.Context, handle string, write func(sitebackup.View) error) error {
-	return write(h.views[handle])
+func (h *fakeHost) Fill(_ context.Context, request sitebackup.FillRequest, write func(sitebackup.View) error) error {
+	return write(h.views[request.Handle])
 }
 
 func must(t *testing.T, err error) {

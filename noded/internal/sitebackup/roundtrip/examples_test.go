@@ -1,8 +1,10 @@
 package roundtrip
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -145,4 +147,58 @@ func TestBackup_ReasonHasCauseButNoFileName(t *testing.T) {
 			t.Errorf("got %s: %s, want a failure with its cause and without the file's name", got.Outcome, got.Reason)
 		}
 	})
+}
+
+func TestRestore_RawBlockVolumeKeepsItsSectorSize(t *testing.T) {
+	n := startNode(t)
+	// read returns what a pod sees.
+	read := func(t *testing.T, v *volume) (sectorBytes int, start []byte) {
+		device, err := v.pool.Open(t.Context(), v.Name)
+		must(t, err)
+		defer device.Close()
+		file, err := os.Open(device.Name())
+		must(t, err)
+		defer file.Close()
+		sectorBytes, err = unix.IoctlGetInt(int(file.Fd()), unix.BLKSSZGET)
+		must(t, err)
+		start = make([]byte, 8*kib)
+		_, err = file.ReadAt(start, 0)
+		must(t, err)
+		return sectorBytes, start
+	}
+	for _, c := range []struct {
+		name, pool           string
+		sectorBytes          int
+		attached, unrecorded bool
+	}{
+		{name: "unused, with large sectors", pool: "ext4", sectorBytes: 4096},
+		{name: "in use, with large sectors", pool: "xfs", sectorBytes: 4096, attached: true},
+		{name: "in use, with small sectors", pool: "xfs", sectorBytes: 512, attached: true},
+		{name: "a set that has only the partition table", pool: "ext4", sectorBytes: 4096, unrecorded: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			source := n.createVolume(t, c.pool, "", 16*mib)
+			defer source.remove(t)
+			image := content(1, 8*kib)
+			if c.unrecorded {
+				copy(image[c.sectorBytes:], "EFI PART")
+			}
+			request := sitebackup.FillRequest{Handle: source.handle(), SectorBytes: c.sectorBytes}
+			must(t, n.driver.Fill(t.Context(), request, func(view sitebackup.View) error { return os.WriteFile(view.Path, image, 0) }))
+			if c.attached {
+				device, err := source.pool.Open(t.Context(), source.Name)
+				must(t, err)
+				defer device.Close()
+			}
+			saved := n.backup(t, source)
+			if c.unrecorded {
+				saved.Data.SectorBytes = 0
+			}
+			restored, _ := n.restore(t, saved, "xfs", "")
+			defer restored.remove(t)
+			if sectorBytes, start := read(t, restored); sectorBytes != c.sectorBytes || !bytes.Equal(start, image) {
+				t.Errorf("got sectors of %d bytes, and equal data=%v, want %d and equal data", sectorBytes, bytes.Equal(start, image), c.sectorBytes)
+			}
+		})
+	}
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sitebackup/destination/destinationtest"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/gateway"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic/restictest"
+	"github.com/tripod-cluster/tripod/internal/sitebackup/transfer"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
@@ -42,6 +43,7 @@ const (
 
 func TestMain(m *testing.M) {
 	capture.RunFreezeProcessIfRequested()
+	transfer.RunIfRequested()
 	mountstest.Main(m)
 }
 
@@ -151,7 +153,8 @@ func (n *node) restore(t rapid.TB, saved sitebackup.Volume, pool, fsType string)
 	record := sitebackup.Restore{Source: saved}
 	for attempts = 1; ; attempts++ {
 		v := n.createVolume(t, pool, fsType, record.VolumeBytes(fsType))
-		last := n.run(t, sitebackup.Job{Restore: &sitebackup.RestoreJob{Handle: v.handle(), Data: saved.Data, Password: "password"}})
+		job := &sitebackup.RestoreJob{Handle: v.handle(), Block: fsType == "", Data: saved.Data, Password: "password"}
+		last := n.run(t, sitebackup.Job{Restore: job})
 		if last.Error == "" {
 			return v, attempts
 		}

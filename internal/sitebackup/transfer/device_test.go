@@ -1,4 +1,4 @@
-package sitebackup
+package transfer
 
 import (
 	"bytes"
@@ -29,8 +29,9 @@ func TestSparseWriter_SkipsZerosAndStopsAtTheSize(t *testing.T) {
 		device := &memoryDevice{data: make([]byte, len(image))}
 		w := &sparseWriter{device: device, size: int64(len(image)), progress: func(sitebackup.Progress) {}}
 		for p := range slices.Chunk(image, chunk) {
-			_, err := w.Write(p)
-			must(t, err)
+			if _, err := w.Write(p); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if equal := bytes.Equal(device.data, image); !equal || device.written > 5*4096 {
 			t.Errorf("chunks of %d: got equal=%v after %d bytes, want the image from at most 5 blocks", chunk, equal, device.written)
