@@ -79,7 +79,10 @@ defaultRules:
     etcdHighNumberOfLeaderChanges: true
     # This alert fires for the reference peer of a site without a time server. The TripodTime alerts replace it.
     NodeClockNotSynchronising: true
-    # These alerts fire for hosts that were switched off on purpose. TripodNodeDown and TripodTargetDown replace them.
+    # These alerts fire for hosts that were switched off on purpose.
+    # TripodNodeDown, TripodNodeNotReady and TripodTargetDown replace them.
+    KubeNodeNotReady: true
+    KubeNodeUnreachable: true
     KubeletInstanceUnreachable: true
     KubeProxyInstanceUnreachable: true
     TargetDown: true

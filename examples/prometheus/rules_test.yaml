@@ -190,6 +190,20 @@ tests:
   - {expr: &nodeDown 'count(ALERTS{alertname="TripodNodeDown"})', eval_time: 25m, exp_samples: []}
   - {expr: *nodeDown, eval_time: 35m, exp_samples: [{labels: '{}', value: 1}]}
 
+- name: a job's targets count as down unless their hosts were switched off
+  interval: 1m
+  input_series:
+  - {series: 'up{job="node-exporter", node="a"}', values: 1x60}
+  - {series: 'up{job="node-exporter", node="off"}', values: 0x60}
+  - {series: 'controld_node_switched_off{instance="a", node="off"}', values: 1x30}
+  - {series: 'up{job="grafana", instance="g"}', values: 1x4 0x15 1x39}
+  - {series: 'up{job="kubelet", node="dead"}', values: 0x60}
+  promql_expr_test:
+  - {expr: &targetDown 'count by (job) (ALERTS{alertname="TripodTargetDown", alertstate="firing"})', eval_time: 14m, exp_samples: []}
+  - {expr: *targetDown, eval_time: 16m, exp_samples: [{labels: '{job="grafana"}', value: 1}]}
+  - {expr: *targetDown, eval_time: 45m, exp_samples: []}
+  - {expr: *targetDown, eval_time: 55m, exp_samples: [{labels: '{job="node-exporter"}', value: 1}]}
+
 - name: a lasting health warning fires once for all peers and once for each node
   interval: 1m
   input_series:
