@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,6 +26,9 @@ import (
 // hostPortChain has one rule per sandbox with host ports. The rule's comment contains the sandbox ID.
 const hostPortChain = "CNI-HOSTPORT-DNAT"
 
+// markChain marks a connection to a host port for masquerading.
+const markChain = "CNI-HOSTPORT-SETMARK"
+
 // natRule stands for any rule with this target in a chain of the nat table.
 type natRule struct{ chain, target string }
 
@@ -36,7 +38,7 @@ var sharedHostPortRules = []natRule{
 	{chain: "OUTPUT", target: hostPortChain},
 	{chain: "POSTROUTING", target: "CNI-HOSTPORT-MASQ"},
 	{chain: "CNI-HOSTPORT-MASQ", target: "MASQUERADE"},
-	{chain: "CNI-HOSTPORT-SETMARK", target: "MARK"},
+	{chain: markChain, target: "MARK"},
 }
 
 // hostPortRuleOwner matches the sandbox ID in the comment of a rule of the built-in network, as `iptables -S` quotes it.
@@ -120,12 +122,13 @@ func (n *Network) readIPLeases() (sets.Set[string], error) {
 	return leases, nil
 }
 
-// restoreHostPorts reruns the portmap plugin for running pods whose rules are missing, and returns hints for failures.
+// restoreHostPorts reruns the portmap plugin for running pods whose rules have changed, and returns hints for failures.
 func (n *Network) restoreHostPorts(ctx context.Context, rules map[family]string, sandboxes []sandbox) (hints []string) {
 	n.hostPorts.podChains = map[family][]string{}
 	sharedChecked := sets.New[family]() // The plugin restores the shared rules with those of any pod.
 	for _, s := range sandboxes {
 		a, broken := s.attachment(), false
+		changedChains := map[family][]string{}
 		for _, ip := range a.ips {
 			f := familyOf(ip)
 			listed, readable := rules[f]
@@ -133,30 +136,66 @@ func (n *Network) restoreHostPorts(ctx context.Context, rules map[family]string,
 				continue
 			}
 			chain := podChainOf(listed, s)
-			if chain != "" {
-				n.hostPorts.podChains[f] = append(n.hostPorts.podChains[f], chain)
+			if chain == "" {
+				broken = true
+				continue
 			}
-			var needed []natRule
-			if s.hasHostPortsIn(f) {
-				needed = append(needed, natRule{chain: chain, target: "DNAT"})
+			n.hostPorts.podChains[f] = append(n.hostPorts.podChains[f], chain)
+			mappings := s.portMappingsIn(f)
+			if content := listNATChain(f, chain); content != nil && !slices.Equal(parsePodChain(content), wantedPodChain(ip, mappings)) &&
+				!slices.Equal(content, n.repaired[s.ContainerID].pluginRules[f]) {
+				changedChains[f] = content
 			}
-			if !sharedChecked.Has(f) {
-				needed = append(needed, sharedHostPortRules...)
-				sharedChecked.Insert(f)
-			}
-			broken = broken || chain == "" || lacksNATRule(f, needed)
+			broken = broken || len(changedChains) > 0 || lacksJump(listed, chain, mappings) || !sharedChecked.Has(f) && lacksSharedRule(f)
+			sharedChecked.Insert(f)
 		}
 		if !broken {
 			continue
 		}
-		n.mended[s.ContainerID] = s
-		if err := n.runPortmapPlugin(ctx, "ADD", s); err != nil {
+		if err := n.repairHostPorts(ctx, s, rules, changedChains); err != nil {
 			hints = append(hints, fmt.Sprintf("the hostPort rules of the pod at %s were removed and cannot be restored: %v: delete the pod so that it is recreated", a.ips[0], err))
 			continue
 		}
 		n.hostPorts.state = "" // Another flush before the next poll would look like no change.
 	}
 	return hints
+}
+
+// repairedSandbox is a sandbox whose host port rules noded has written again.
+type repairedSandbox struct {
+	sandbox
+	// pluginRules has the pod's chain if a repair has reproduced it. The installed plugin then writes other rules than
+	// wantedPodChain expects, and further repairs would only interrupt the traffic.
+	pluginRules map[family][]string
+}
+
+// repairHostPorts reruns the plugin. It first empties the pod's chains that have changed, whose content changedChains has,
+// because the plugin only appends what is missing, and the order matters.
+func (n *Network) repairHostPorts(ctx context.Context, s sandbox, rules map[family]string, changedChains map[family][]string) error {
+	if _, known := n.repaired[s.ContainerID]; !known {
+		n.repaired[s.ContainerID] = repairedSandbox{sandbox: s, pluginRules: map[family][]string{}}
+	}
+	if _, err := n.portmapDir(); err != nil { // Without the plugin, the remaining rules are better than none.
+		return err
+	}
+	for f := range changedChains {
+		ipt, err := newIPTables(f)
+		if err != nil {
+			return err
+		}
+		if err := ipt.ClearChain("nat", podChainOf(rules[f], s)); err != nil {
+			return err
+		}
+	}
+	if err := n.runPortmapPlugin(ctx, "ADD", s); err != nil {
+		return err
+	}
+	for f, before := range changedChains {
+		if len(parsePodChain(before)) > 0 && slices.Equal(before, listNATChain(f, podChainOf(rules[f], s))) {
+			n.repaired[s.ContainerID].pluginRules[f] = before
+		}
+	}
+	return nil
 }
 
 // podChainOf finds a sandbox's own chain in the rules of hostPortChain. It returns "" if no rule jumps to it.
@@ -169,32 +208,33 @@ func podChainOf(rules string, s sandbox) string {
 	return ""
 }
 
-// hasHostPortsIn is false if all host ports are bound to addresses of the other family. The pod's chain is empty then.
-func (s sandbox) hasHostPortsIn(f family) bool {
-	return slices.ContainsFunc(s.CapabilityArgs.PortMappings, func(raw json.RawMessage) bool {
-		var mapping struct{ HostIP netip.Addr }
-		return json.Unmarshal(raw, &mapping) == nil && (!mapping.HostIP.IsValid() || familyOf(mapping.HostIP.Unmap()) == f)
-	})
-}
-
-// lacksNATRule reports whether one of the rules is missing. It skips a chain that iptables cannot list: the plugin could
-// not repair an unreadable chain, and a deleted chain shows as a missing jump to it.
-func lacksNATRule(f family, needed []natRule) bool {
+// listNATChain returns nil for a chain that iptables cannot list. The plugin could not repair an unreadable chain, and a
+// deleted chain shows as a missing jump to it.
+func listNATChain(f family, chain string) []string {
 	ipt, err := newIPTables(f)
 	if err != nil {
-		return false
+		return nil
 	}
-	return slices.ContainsFunc(needed, func(want natRule) bool {
-		rules, err := ipt.List("nat", want.chain)
-		return err == nil && !slices.ContainsFunc(rules, func(rule string) bool { return strings.Contains(rule, " -j "+want.target) })
+	rules, err := ipt.List("nat", chain)
+	if err != nil {
+		return nil
+	}
+	return rules
+}
+
+// lacksSharedRule reports whether one of sharedHostPortRules is missing.
+func lacksSharedRule(f family) bool {
+	return slices.ContainsFunc(sharedHostPortRules, func(want natRule) bool {
+		rules := listNATChain(f, want.chain)
+		return rules != nil && !slices.ContainsFunc(rules, func(rule string) bool { return optionOf(rule, "-j") == want.target })
 	})
 }
 
 // removeStaleHostPortRules removes the restored rules of sandboxes that no longer exist. Rules may have been restored while the
 // runtime was tearing a sandbox down, and would block the port for the next pod.
 func (n *Network) removeStaleHostPortRules(ctx context.Context) {
-	maps.DeleteFunc(n.mended, func(_ string, s sandbox) bool {
-		return s.attachment().hostVeth == nil && n.runPortmapPlugin(ctx, "DEL", s) == nil
+	maps.DeleteFunc(n.repaired, func(_ string, s repairedSandbox) bool {
+		return s.attachment().hostVeth == nil && n.runPortmapPlugin(ctx, "DEL", s.sandbox) == nil
 	})
 }
 
@@ -227,11 +267,20 @@ func hostPortRules(f family) (string, error) {
 	return strings.Join(rules, "\n"), err
 }
 
+// portmapDir returns the directory that has the plugin.
+func (n *Network) portmapDir() (string, error) {
+	i := slices.IndexFunc(n.cfg.CNIBinDirs, func(d string) bool { return missing([]string{d}, "portmap") == nil })
+	if i < 0 {
+		return "", errors.New("the CNI plugin portmap is missing")
+	}
+	return n.cfg.CNIBinDirs[i], nil
+}
+
 // runPortmapPlugin calls the plugin as the runtime did.
 func (n *Network) runPortmapPlugin(ctx context.Context, command string, s sandbox) error {
-	dir := slices.IndexFunc(n.cfg.CNIBinDirs, func(d string) bool { return missing([]string{d}, "portmap") == nil })
-	if dir < 0 {
-		return errors.New("the CNI plugin portmap is missing")
+	dir, err := n.portmapDir()
+	if err != nil {
+		return err
 	}
 	conf := portmapConfig()
 	maps.Copy(conf, map[string]any{"cniVersion": cniVersion, "name": s.NetworkName,
@@ -245,10 +294,10 @@ func (n *Network) runPortmapPlugin(ctx context.Context, command string, s sandbo
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(n.cfg.CNIBinDirs[dir], "portmap"))
+	cmd := exec.CommandContext(ctx, filepath.Join(dir, "portmap"))
 	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(in), time.Second
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + command, "CNI_CONTAINERID=" + s.ContainerID,
-		"CNI_NETNS=" + s.attachment().netnsPath, "CNI_IFNAME=eth0", "CNI_PATH=" + n.cfg.CNIBinDirs[dir]}
+		"CNI_NETNS=" + s.attachment().netnsPath, "CNI_IFNAME=eth0", "CNI_PATH=" + dir}
 	if out, err := cmd.Output(); err != nil {
 		return fmt.Errorf("portmap: %w: %s", err, strings.Join(strings.Fields(string(out)), " "))
 	}

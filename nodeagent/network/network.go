@@ -48,7 +48,7 @@ type Network struct {
 	advertised []string // links that hear routers
 	modprobed  bool     // br_netfilter was asked for
 	kernel     sysctl.Enforcer
-	mended     map[string]sandbox // those whose host ports were written again, by ID
+	repaired   map[string]repairedSandbox // those whose host ports were written again, by ID
 	hostPorts  hostPortWatch
 	// badResults are CNI results that said nothing at the last look.
 	badResults map[string]bool
@@ -79,7 +79,7 @@ func New(cfg Config) (*Network, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("pod network: %w", err)
 	}
-	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{}, mended: map[string]sandbox{},
+	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{}, repaired: map[string]repairedSandbox{},
 		ready: errors.New("pod network: not set up yet")}
 	if why := cfg.ipv6UnavailableReason(); why != "" && n.has(ipv6) {
 		if n.primary() == ipv6 {
