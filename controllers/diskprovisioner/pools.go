@@ -209,7 +209,8 @@ func storageClass(name, pool string) *storagev1.StorageClass {
 	}
 }
 
-// writeCapacities maintains one CSIStorageCapacity for each StorageClass whose pool the node has.
+// writeCapacities maintains one CSIStorageCapacity for each StorageClass whose pool the node has, and one that
+// only carries the problem for each pool that does not work.
 func (c *controller) writeCapacities(ctx context.Context, node string, pools []disks.Pool, exact bool) error {
 	classes, err := c.classes.List(everything)
 	if err != nil {
@@ -225,6 +226,12 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 				k := newCSIStorageCapacity(class.Name, node, p)
 				want[k.Name] = k
 			}
+		}
+	}
+	for _, p := range pools {
+		if p.Method == disks.None { // Such a pool may never have had a class, and its real class must offer no space.
+			k := newCSIStorageCapacity("unavailable-pool."+p.Name, node, disks.Pool{Name: p.Name, Message: p.Message})
+			want[k.Name] = k
 		}
 	}
 	api := c.client.StorageV1().CSIStorageCapacities(capacityNamespace)
