@@ -158,6 +158,13 @@ func (d *failureDetector) hostAnswers(id PeerID) bool {
 	return probe != nil && probe.mayBeBusy(time.Now(), func(peerState) bool { return true })
 }
 
+// isBusy reports whether a member that has missed a deadline is more likely slow than failed. hostAnswers must have sent it
+// a probe before.
+func (d *failureDetector) isBusy(id PeerID) bool {
+	probe := d.links.probe(id)
+	return probe != nil && d.hostAnswers(id) && !probe.overdue()
+}
+
 // recordBusyWait logs the message once for each period of waiting.
 func (d *failureDetector) recordBusyWait(message string) {
 	if !d.waitsForBusyPeer() {

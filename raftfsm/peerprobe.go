@@ -24,6 +24,8 @@ type peerProbe struct {
 	lastSent time.Time
 	answer   peerState
 	askedAt  time.Time // when the request that got this answer was sent
+	// waitingSince is when the first request after the last answer was sent, or zero.
+	waitingSince time.Time
 }
 
 // run keeps the connection open until ctx ends. It must exist in advance, because a busy peer completes no handshake.
@@ -48,7 +50,7 @@ func (p *peerProbe) run(ctx context.Context) {
 func (p *peerProbe) setConn(conn net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conn, p.lastSent = conn, time.Now()
+	p.conn, p.lastSent, p.waitingSince = conn, time.Now(), time.Time{}
 }
 
 // readAnswers returns when the connection breaks or the peer refuses a request.
@@ -61,7 +63,7 @@ func (p *peerProbe) readAnswers(conn net.Conn) {
 			return
 		}
 		p.mu.Lock()
-		p.answer, p.askedAt = state, p.env.startTime.Add(time.Duration(call))
+		p.answer, p.askedAt, p.waitingSince = state, p.env.startTime.Add(time.Duration(call)), time.Time{}
 		p.mu.Unlock()
 	}
 }
@@ -83,6 +85,9 @@ func (p *peerProbe) mayBeBusy(since time.Time, working func(peerState) bool) boo
 		call := uint64(time.Since(p.env.startTime)) // The call number carries the time of the request.
 		err = writeFrame(new(sync.Mutex), p.conn, bufio.NewWriterSize(p.conn, rpcHeader), rpcStatus, call, nil)
 		p.lastSent = time.Now()
+		if p.waitingSince.IsZero() {
+			p.waitingSince = p.lastSent
+		}
 	}
 	if err != nil || unacknowledged > 0 && waited >= p.env.cfg.HeartbeatTimeout/2 {
 		// A new connection works as soon as the peer is back. This one would wait for TCP's retransmission backoff.
@@ -91,6 +96,13 @@ func (p *peerProbe) mayBeBusy(since time.Time, working func(peerState) bool) boo
 		return false
 	}
 	return !p.askedAt.After(since) || working(p.answer)
+}
+
+// overdue reports whether the peer's process has answered no request for the busy timeout.
+func (p *peerProbe) overdue() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.waitingSince.IsZero() && time.Since(p.waitingSince) >= p.env.cfg.busyTimeout()
 }
 
 // unacknowledgedBytes returns the size of the send queue of a TCP connection.

@@ -37,8 +37,10 @@ type PeerStatus struct {
 	Member    Member
 	Reachable bool
 	Error     string // why not
-	Term      uint64
-	Applied   uint64
+	// Busy is set if the peer's answer is only late: its host acknowledges requests, and it has been silent for less than 5 s.
+	Busy    bool
+	Term    uint64
+	Applied uint64
 	// Lag is how many entries the peer is behind the commit index of the one who asked.
 	Lag uint64
 	// LastContact is when the leader last heard from the peer, or when it began to lead, if that is later. It is zero
@@ -110,6 +112,9 @@ func (n *Node) fullState() peerState {
 	return s
 }
 
+// lateStatusAnswer is when Status probes the host of a member that has not answered yet.
+const lateStatusAnswer = 100 * time.Millisecond
+
 // Status asks all members and waits for each at most one second, or until ctx ends.
 func (n *Node) Status(ctx context.Context) Status {
 	self := n.fullState()
@@ -134,7 +139,10 @@ func (n *Node) Status(ctx context.Context) Status {
 				if s.IsLeader {
 					p.LastContact = latest(leadingSince, n.peers.trans.lastContact(m.ID))
 				}
+				probe := time.AfterFunc(lateStatusAnswer, func() { n.detector.hostAnswers(m.ID) })
 				st, err = n.peers.queryPeerState(ctx, m.ID)
+				probed := !probe.Stop()
+				p.Busy = err != nil && probed && n.detector.isBusy(m.ID)
 			}
 			if err != nil {
 				p.Error = err.Error()

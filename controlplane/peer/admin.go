@@ -100,6 +100,8 @@ type PeerStatus struct {
 	Voter     bool   `json:"voter"`
 	Leader    bool   `json:"leader"`
 	Reachable bool   `json:"reachable"`
+	// Busy is set if the peer has not answered in time, but its host does, and it has been silent for less than 5 s.
+	Busy bool `json:"busy,omitempty"`
 	// Expected: it was a member of the cluster that this one has replaced, and has not
 	// come back as a voter yet.
 	Expected bool   `json:"expected,omitempty"`

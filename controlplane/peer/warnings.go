@@ -101,6 +101,8 @@ func (p PeerStatus) warnings() []health.Warning {
 	}
 	name := cmp.Or(p.Name, p.ID) // after a restart, the members have no names until a leader confirms the log
 	switch {
+	case p.Busy:
+		return warn(health.StatusIncomplete, "peer %s (%s) is running, but has not reported its state within a second", name, p.Address)
 	case p.Expected && !p.Reachable:
 		return warn(health.PeerNotRejoined, "peer %s (%s) has not rejoined since the cluster was replaced: start controld there; if its data or certificates are lost, run `controld join --reset`; if it is permanently gone, run `controld member remove %s` here", name, p.Address, name)
 	case !p.Reachable:

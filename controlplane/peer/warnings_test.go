@@ -17,6 +17,7 @@ func TestHealthWarnings_CodeHostAndSubject(t *testing.T) {
 		"joining":           {func(s *Status) { *s = Status{Name: "a", NodesError: "not ready"} }, []string{"peer-not-serving/a/"}},
 		"starting":          {func(s *Status) { s.Ready, s.Starting, s.Leader, s.Peers[0].Reachable = false, true, "", false }, []string{"peer-starting/a/"}},
 		"no quorum":         {func(s *Status) { s.Leader, s.Peers[0].Reachable = "", false }, []string{"quorum-lost//", "peer-unreachable/b/"}},
+		"busy peer":         {func(s *Status) { s.Peers[0].Reachable, s.Peers[0].Busy = false, true }, []string{"status-incomplete/b/"}},
 		"full disk":         {func(s *Status) { s.Peers[0].DiskFull, s.Peers[0].Lag = true, 2*maxLag }, []string{"peer-disk-full/b/"}},
 		"node down":         {func(s *Status) { s.Nodes[0].Ready = "Unknown" }, []string{"node-not-ready/n/"}},
 		"node switched off": {func(s *Status) { s.Nodes[0] = NodeStatus{SwitchedOff: true, Unreachable: "timeout"} }, nil},

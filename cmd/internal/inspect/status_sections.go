@@ -41,6 +41,9 @@ func PrintPeers(w io.Writer, peers []peer.PeerStatus) error {
 		if p.Expected && !p.Reachable {
 			role, ps = "expected", "not back"
 		}
+		if p.Busy {
+			ps = "slow"
+		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\n", cmp.Or(p.Name, p.ID), p.Address, role, ps, p.Lag, p.Version)
 	}
 	return t.Flush()

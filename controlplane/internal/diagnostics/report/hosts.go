@@ -60,6 +60,9 @@ type usage struct {
 func peerRow(p peer.PeerStatus, in Input) hostRow {
 	row := hostRow{Name: p.Name, Address: p.Address, Version: p.Version, DiskFree: p.DiskFree, State: "Follower", Level: levelOK}
 	switch {
+	case p.Busy:
+		row.State, row.Level = "Slow", levelWarning
+		return row
 	case !p.Reachable:
 		row.State, row.Level = "Unreachable", levelCritical
 		return row
@@ -79,7 +82,7 @@ func peerRow(p peer.PeerStatus, in Input) hostRow {
 
 func nodeRow(node *corev1.Node, in Input) hostRow {
 	row := hostRow{Name: node.Name, Cordoned: node.Spec.Unschedulable}
-	if row.State, row.Level = nodeState(node); row.Level == levelOK && !in.Status.Ready {
+	if row.State, row.Level = nodeState(node); row.Level == levelOK && (!in.Status.Ready || isUnconfirmed(node, in.Status)) {
 		row.State, row.Level = "Last seen Ready", levelInfo
 	}
 	for _, address := range node.Status.Addresses {
@@ -96,6 +99,12 @@ func nodeRow(node *corev1.Node, in Input) hostRow {
 		row.Pods = &usage{int64(in.PodCounts[node.Name]), capacity.Pods().Value()}
 	}
 	return row
+}
+
+func isUnconfirmed(node *corev1.Node, s peer.Status) bool {
+	return slices.ContainsFunc(s.Nodes, func(n peer.NodeStatus) bool {
+		return n.Unreachable != "" && n.Name == node.Name && n.Ready != string(corev1.ConditionTrue)
+	})
 }
 
 func nodeState(node *corev1.Node) (string, level) {

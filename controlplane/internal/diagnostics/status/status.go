@@ -34,11 +34,12 @@ type Collector struct {
 	problems    *problems.Reporter
 	detailed    checkSchedule
 	loggedNames loggedNames
+	started     time.Time
 }
 
 // New returns a Collector. features is a function, because the list includes the Collector's own feature.
 func New(p *feature.Peer, features func() feature.List, leaderTasks func() []peer.DutyStatus) *Collector {
-	c := &Collector{Peer: p, features: features}
+	c := &Collector{Peer: p, features: features, started: time.Now()}
 	c.problems = &problems.Reporter{
 		Identity: p.Identity, Raft: p.Raft, PeerClient: p.Hosts.Peers, LeaderTasks: leaderTasks,
 		Nodes: reachability.NewMonitor(p.API.CachedNodes), Waiting: p.Readiness.Waiting, Starting: p.Readiness.Starting,
@@ -61,7 +62,7 @@ func (c *Collector) Feature() feature.Feature {
 		Metrics: []prometheus.Collector{healthmetrics.Collector{Tracker: &c.Health}},
 		Check: func(ctx context.Context, s *peer.Status) []health.Warning {
 			c.problems.MarkUnreachableNodes(ctx, s.Peers, s.Nodes)
-			return c.poolWarnings(ctx, s.Nodes)
+			return append(c.markSilentNodes(ctx, s.Nodes), c.poolWarnings(ctx, s.Nodes)...)
 		},
 	}
 }
@@ -129,7 +130,8 @@ func (c *Collector) basicStatus(ctx context.Context) peer.Status {
 		host, _, _ := net.SplitHostPort(m.Member.PeerAddr)
 		ps := peer.PeerStatus{
 			ID: m.Member.ID.String(), Name: m.Member.Name, Address: host, Voter: m.Member.Voter,
-			Leader: m.Member.ID == raft.Leader, Reachable: m.Reachable, Applied: m.Applied, Lag: m.Lag, Version: m.Version, Behind: m.Behind, DiskFree: m.DiskFree, DiskFull: m.DiskFull,
+			Leader: m.Member.ID == raft.Leader, Reachable: m.Reachable, Busy: m.Busy,
+			Applied: m.Applied, Lag: m.Lag, Version: m.Version, Behind: m.Behind, DiskFree: m.DiskFree, DiskFull: m.DiskFull,
 		}
 		if m.DiskSlow {
 			ps.SlowDiskMillis = m.DiskLatency.Milliseconds()
