@@ -75,7 +75,7 @@ func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
 	case pods.Delete:
 		if err := w.deps.status.deletePod(ctx, in.Pod); err != nil {
 			w.log.Warn("cannot delete the pod from the API; retrying", "err", err)
-			w.reportSyncError(err)
+			w.reportSyncError(a.Kind.String(), err)
 			d := w.backoff(pods.Delete, 10*time.Second)
 			w.lock(func() { w.known.DeleteAfter = time.Now().Add(d) })
 			return nil

@@ -42,7 +42,7 @@ func (w *worker) stopContainer(ctx context.Context, in pods.Input, s pods.StopOn
 		err := w.deps.runtime.StopContainer(ctx, s.ID, int64((grace+time.Second-1)/time.Second))
 		if err != nil && !cri.IsNotFound(err) && ctx.Err() == nil {
 			w.log.Warn("cannot stop the container; retrying", "container", s.Name, "id", s.ID, "err", err)
-			w.reportSyncError(killError{fmt.Errorf("stop container %s: %w", s.Name, err)})
+			w.reportSyncError("stop container "+s.Name, killError{fmt.Errorf("stop container %s: %w", s.Name, err)})
 			select { // not in a circle
 			case <-time.After(2 * time.Second):
 			case <-ctx.Done():

@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -38,6 +39,7 @@ type host struct {
 	memory     map[string]uint64 // working set by container ID, or by the UID of a pod
 	refuse     error             // every change of resources
 	fails      map[string]error  // calls of the runtime, by name
+	failsOnce  map[string]error  // the same, for only the next call
 	log        []string
 	abilities  runtimeapi.StatusResponse
 	noAddress  bool // sandboxes have lost their network namespace
@@ -54,7 +56,9 @@ func newHost(t *testing.T) *host {
 	}
 	s := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, req any, call *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		h.mu.Lock()
-		err := h.fails[path.Base(call.FullMethod)]
+		method := path.Base(call.FullMethod)
+		err := cmp.Or(h.failsOnce[method], h.fails[method])
+		delete(h.failsOnce, method)
 		h.mu.Unlock()
 		if err != nil {
 			return nil, err

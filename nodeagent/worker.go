@@ -71,6 +71,9 @@ type worker struct {
 
 	backoffTold map[string]time.Time       // by container name
 	warnings    map[string]recordedWarning // told last, by reason
+
+	transition      pods.Kind       // the one under way, or Wait; for run's goroutine alone
+	failedKillSteps map[string]bool // see reportSyncError; guarded by mu
 }
 
 func newWorker(deps *workerDeps, ref cri.Ref) *worker {
@@ -83,6 +86,7 @@ func newWorker(deps *workerDeps, ref cri.Ref) *worker {
 			Stopping: map[string]time.Time{}, Hooked: map[string]bool{}, Restarting: map[string]bool{}, Refusals: map[string]pods.Hold{}, Holds: map[string]pods.Hold{}, Crashes: map[string]pods.Crash{},
 		},
 		images: map[string]*runtimeapi.Image{}, failures: map[pods.Kind]int{}, born: time.Now(), backoffTold: map[string]time.Time{}, warnings: map[string]recordedWarning{},
+		failedKillSteps: map[string]bool{},
 	}
 	if deps.shuttingDown() {
 		w.known.Pause = &pods.Stop{Since: time.Now(), Grace: minStopGrace}
@@ -229,7 +233,7 @@ func (w *worker) run(ctx context.Context) bool {
 			return false
 		case err != nil:
 			w.log.Warn("cannot sync the pod; retrying", "after", retry, "err", err)
-			w.reportSyncError(err)
+			w.reportSyncError(w.transition.String(), err)
 			timer = time.After(retry)
 			retry = min(2*retry, 20*time.Second)
 		default:
@@ -303,6 +307,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		if ctx.Err() != nil {
 			return time.Time{}, false, ctx.Err()
 		}
+		w.transition = pods.Wait
 		in := w.snapshot()
 		if in.Stop != nil {
 			w.over()
@@ -351,6 +356,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		case pods.Finish:
 			return time.Time{}, true, w.finish()
 		}
+		w.transition = d.Kind
 		if err := w.act(ctx, in, d.Action); err != nil {
 			return time.Time{}, false, err
 		}

@@ -44,18 +44,24 @@ type killError struct{ error }
 
 func (e killError) Unwrap() error { return e.error }
 
-// reportSyncError records a FailedSync or FailedKillPod event. It skips an unreachable runtime, which is reported on
-// the Node instead of on every pod.
-func (w *worker) reportSyncError(err error) {
+// reportSyncError records a FailedSync or FailedKillPod event for a step that will be retried. It skips an unreachable
+// runtime, which is reported on the Node instead of on every pod. It also skips the first failure of each step that stops
+// a pod. When many pods end at once, such a step can lose a race with the runtime's own cleanup, or meet a busy systemd or
+// API server, and its retry then succeeds.
+func (w *worker) reportSyncError(step string, err error) {
 	if cri.IsUnavailable(err) {
 		return
 	}
 	w.mu.Lock()
-	pod, terminating := w.pod, w.stop != nil
-	w.mu.Unlock()
-	if e := (killError{}); terminating || errors.As(err, &e) {
-		w.recordWarningEvent(pod, "FailedKillPod", "error killing pod: "+err.Error())
-		return
+	pod, killing, repeated := w.pod, w.stop != nil || errors.As(err, &killError{}), w.failedKillSteps[step]
+	if killing {
+		w.failedKillSteps[step] = true
 	}
-	w.recordWarningEvent(pod, "FailedSync", "error syncing pod: "+err.Error())
+	w.mu.Unlock()
+	switch {
+	case !killing:
+		w.recordWarningEvent(pod, "FailedSync", "error syncing pod: "+err.Error())
+	case repeated:
+		w.recordWarningEvent(pod, "FailedKillPod", "error killing pod: "+err.Error())
+	}
 }

@@ -142,10 +142,42 @@ func TestReportSyncError_StartingRuntimeIsNoFaultOfThePod(t *testing.T) {
 	p := podOf("p", "-/-/-/-")
 	n := agentOn(t, newHost(t), t.TempDir())
 	n.watch.onPodAddedOrChanged(p)
-	n.workers.get(p.UID).reportSyncError(killError{errors.New("rpc error: code = Unknown desc = server is not initialized yet")})
+	for range 2 {
+		n.workers.get(p.UID).reportSyncError("stop", killError{errors.New("rpc error: code = Unknown desc = server is not initialized yet")})
+	}
 	for len(n.events.Events) > 0 {
 		if event := <-n.events.Events; strings.HasPrefix(event, "Warning") {
 			t.Errorf("got the event %q, want no warning", event)
 		}
+	}
+}
+
+func TestWorker_KillStepThatSucceedsAtItsRetryCausesNoWarning(t *testing.T) {
+	for _, call := range []string{"StopContainer", "StopPodSandbox", "ListContainers"} {
+		t.Run(call, func(t *testing.T) {
+			t.Parallel()
+			h, p := newHost(t), podOf("p", "-/-/-/-")
+			h.run(p)
+			h.failsOnce = map[string]error{call: errors.New("ttrpc: closed")}
+			n := agentOn(t, h, t.TempDir())
+			p.DeletionTimestamp = new(metav1.Now())
+			n.watch.onPodAddedOrChanged(p)
+			ctx, cancel := context.WithCancel(t.Context())
+			w, done := n.workers.get(p.UID), make(chan struct{})
+			go func() { defer close(done); w.run(ctx) }()
+			poll.Until(t, time.Minute, "the pod is cleaned up", w.CleanedUp)
+			cancel()
+			<-done
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if len(h.failsOnce) > 0 {
+				t.Fatalf("got no call of %s, want one that fails", call)
+			}
+			for len(n.events.Events) > 0 {
+				if event := <-n.events.Events; strings.HasPrefix(event, "Warning") {
+					t.Errorf("got the event %q, want no warning", event)
+				}
+			}
+		})
 	}
 }
