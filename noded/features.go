@@ -21,6 +21,7 @@ import (
 func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 	n := d.node
 	checker := d.newHealthChecker(func() []health.Warning { return list.Warnings() })
+	checker.prober = d.newProber(checker)
 	hardener := &hardening.Manager{Node: n, Active: d.security, ProbeSourceChecks: d.podNetwork.ProbeSourceChecks}
 	reload := reloader{node: n, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads}
 	list = feature.List{
@@ -43,7 +44,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.ceph.Feature(),
 		daemons.Feature(n),
 		d.backupFeature(),
-		d.diagnosticsFeature(checker),
+		diagnostics.Feature(checker.prober),
 		d.serviceProxyFeature(),
 		d.loadBalancers.feature(),
 		d.certs.Feature(d.agent.Node),
@@ -68,14 +69,14 @@ func (d *daemon) newHealthChecker(featureWarnings func() []health.Warning) *heal
 	return h
 }
 
-func (d *daemon) diagnosticsFeature(checker *healthChecker) feature.Feature {
+func (d *daemon) newProber(checker *healthChecker) *nodeprobe.Prober {
 	doctor := diagnostics.Doctor{
 		Node: d.node, CIDRs: d.networks.Active, Agent: d.agent, Services: d.serviceInformers.Core().V1().Services().Lister(),
 		Warnings:  func(ctx context.Context) []health.Warning { return checker.fullStatus(ctx).Health },
 		Upstreams: d.dnsUpstreams,
 		Announced: d.loadBalancers.l2Announcer.Addresses,
 	}
-	return doctor.Feature(nodeprobe.Config{
+	return doctor.NewProber(nodeprobe.Config{
 		Network: d.podNetwork, Resolvers: podResolvers(d.node.Config(), d.networks.Active), Pools: d.storage.pools, Registry: d.certs.PeerTransport,
 		HasIsolatedPods: func() bool { return d.policy.enforcer.Status().Pods > 0 },
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/nodeprobe"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
@@ -33,6 +34,7 @@ const (
 type healthChecker struct {
 	statusCollector
 	api             *apiClient
+	prober          *nodeprobe.Prober
 	featureWarnings func() []health.Warning
 	tracker         health.Tracker
 }
@@ -41,7 +43,7 @@ func (h *healthChecker) feature() feature.Feature {
 	return feature.Feature{
 		Tasks: []feature.Task{feature.Forever("systemd", h.notifySystemd), feature.Forever("health checks", h.runHealthChecks)},
 		Routes: []hostapi.Handler{
-			hostapi.Handle(statusRoute, func(ctx context.Context, _ hostapi.None) (Status, error) { return h.fullStatus(ctx), nil }),
+			hostapi.Handle(statusRoute, func(ctx context.Context, _ hostapi.None) (Status, error) { return h.operatorStatus(ctx), nil }),
 			hostapi.Handle(hostdiagnostics.WarningsRoute, func(context.Context, hostapi.None) ([]health.Warning, error) { return h.tracker.Active(), nil }),
 		},
 	}

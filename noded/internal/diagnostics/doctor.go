@@ -32,12 +32,16 @@ type Doctor struct {
 	Announced func() []netip.Addr                    // the LoadBalancer IPs that this node holds
 }
 
-// Feature returns the task and the routes of the diagnostics. It completes probes with what the Doctor knows.
-func (d Doctor) Feature(probes nodeprobe.Config) feature.Feature {
+// NewProber completes probes with what the Doctor knows.
+func (d Doctor) NewProber(probes nodeprobe.Config) *nodeprobe.Prober {
 	probes.Node, probes.Log, probes.Domain = d.Node.Name, d.Node.Log, d.Node.Config().ClusterDomain
 	probes.PodCIDRs, probes.Images = d.CIDRs.Pods, d.Agent.ImageService()
 	probes.Inspect, probes.APIService = d.inspect, d.apiServiceAddress
-	prober := nodeprobe.New(probes)
+	return nodeprobe.New(probes)
+}
+
+// Feature returns the task and the routes of the diagnostics.
+func Feature(prober *nodeprobe.Prober) feature.Feature {
 	return feature.Feature{
 		Tasks:  []feature.Task{feature.Forever("doctor probes", prober.Run)},
 		Routes: append(prober.Routes(), hostdiagnostics.NewHandler(hostdiagnostics.NodeRoute)),

@@ -38,7 +38,7 @@ func (p *Prober) readDropCounters() dropCounters {
 		return nil
 	}
 	chains = slices.DeleteFunc(chains, func(chain *nftables.Chain) bool {
-		return strings.HasPrefix(chain.Table.Name, "tripod") || strings.HasPrefix(chain.Name, "TRIPOD-") || strings.HasPrefix(chain.Name, "KUBE-")
+		return strings.HasPrefix(chain.Table.Name, "tripod") || isOwnChain(chain.Name)
 	})
 	counters := dropCounters{}
 	for _, chain := range chains[:min(len(chains), maxForeignChains)] {
@@ -54,6 +54,11 @@ func (p *Prober) readDropCounters() dropCounters {
 		}
 	}
 	return counters
+}
+
+// isOwnChain reports whether noded writes a chain in one of the tables of iptables.
+func isOwnChain(name string) bool {
+	return strings.HasPrefix(name, "TRIPOD-") || strings.HasPrefix(name, "KUBE-")
 }
 
 func inspectRule(rule *nftables.Rule) (drops bool, counter *expr.Counter) {

@@ -1,4 +1,4 @@
-// Package nodeprobe runs the active probes of `controld doctor` on a node.
+// Package nodeprobe runs the active probes of `controld doctor` on a node, and some of them for `noded status`.
 //
 // Network probes are sent from an endpoint: a network namespace that the CNI plugin attaches like a pod's. Unlike a pod,
 // it needs no API server, image, toleration or admission, and no network policy selects it. Only noded's file
@@ -66,6 +66,8 @@ type Prober struct {
 	cfg Config
 	// volumeProbes lets overlapping runs share the one test volume of a pool.
 	volumeProbes singleflight.Group
+	// firewallProbes lets overlapping status requests share one endpoint.
+	firewallProbes singleflight.Group
 
 	mu       sync.Mutex
 	running  bool
