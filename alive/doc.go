@@ -13,8 +13,8 @@
 // A host that has stopped answering is called silent. A host that never answered is never marked silent, because a
 // firewall may drop pings. If a firewall starts to drop them later, the host still accepts or refuses TCP connections
 // to noded's port, and is likewise exempt until it answers pings again. A host that was silent long enough to have
-// rebooted recovers only once its noded is reachable: until then its pods are not running, and the API does not show
-// that yet.
+// rebooted recovers only once its noded says that it has started (starting.go), or after a minute: until then its pods
+// are not running, and the API does not show that yet.
 //
 // table.go and hints.go are the state machine, without clock or socket. socket.go sends the pings, state.go stores the
 // dead nodes across restarts, and watch.go connects them.

@@ -34,7 +34,7 @@ const (
 	maxRechecksPerRound = 100
 	// maxBriefOutage is the longest outage that is too short to be a reboot.
 	maxBriefOutage = 3 * time.Second
-	// podStatusDelay is the time that a reachable noded needs to update its pods' status in the API.
+	// podStatusDelay is the time that a pod's new status needs to reach the Service rules of all nodes.
 	podStatusDelay = 5 * time.Second
 	// nodedTimeout is how long to wait for noded on a host that answers pings again. A firewall may block noded's port.
 	nodedTimeout = time.Minute
@@ -58,7 +58,8 @@ type host struct {
 
 	// These fields track the recovery from an outage that may have been a reboot.
 	repliesResumedAt time.Time // time of the first reply, or zero
-	nodedSeenAt      time.Time // when its noded became reachable
+	nodedSeenAt      time.Time // when its noded became reachable, and had updated its pods' status
+	nodedStarting    bool      // its noded has accepted a connection, but may not have updated that status
 }
 
 // awaitsNoded reports whether the host answers pings after a possible reboot, and its noded has not answered yet.
@@ -159,7 +160,7 @@ func (t *table) onReply(a netip.Addr, now time.Time) bool {
 		h.silentSince = time.Time{}
 		return true
 	}
-	h.repliesResumedAt, h.recheckAt = now, now.Add(bootRecheckInterval)
+	h.repliesResumedAt, h.recheckAt, h.nodedStarting = now, now.Add(bootRecheckInterval), false
 	return false
 }
 
@@ -196,6 +197,13 @@ func (t *table) onDialResponse(a netip.Addr, noded bool, now time.Time) bool {
 	return t.exemptFromDetection(h)
 }
 
+// onNodedStarting records that a returned host's noded has accepted a connection, but has not confirmed its pods' status.
+func (t *table) onNodedStarting(a netip.Addr) {
+	if h := t.hosts[a]; h != nil && h.awaitsNoded() {
+		h.nodedStarting = true
+	}
+}
+
 // exemptFromDetection resets a host that is up although its pings are dropped. It cannot become silent until it has answered a ping
 // again. exempt reports whether the host was silent.
 func (t *table) exemptFromDetection(h *host) bool {
@@ -227,8 +235,8 @@ func (t *table) onHeartbeat(a netip.Addr, at time.Time) bool {
 	if h == nil || h.silentSince.IsZero() || at.Sub(h.silentSince) < podStatusDelay {
 		return false
 	}
-	if !h.repliesResumedAt.IsZero() { // A heartbeat counts like a successful dial.
-		if h.nodedSeenAt.IsZero() && at.After(h.repliesResumedAt) {
+	if !h.repliesResumedAt.IsZero() { // A heartbeat counts like a successful dial, unless dials get through.
+		if h.nodedSeenAt.IsZero() && !h.nodedStarting && at.After(h.repliesResumedAt) {
 			h.nodedSeenAt = at
 		}
 		return false

@@ -191,7 +191,8 @@ func (w *Watch) runPingRound(ctx context.Context, s *socket, dials *sync.WaitGro
 	for _, a := range actions.hostsToDial {
 		if !w.dialing[a] {
 			w.dialing[a] = true
-			dials.Go(func() { w.dial(ctx, a) })
+			returning := w.table.hosts[a].awaitsNoded()
+			dials.Go(func() { w.dial(ctx, a, returning) })
 		}
 	}
 	w.mu.Unlock()
@@ -253,17 +254,23 @@ func (w *Watch) notifyChanged() {
 	}
 }
 
-// dial connects to a host's noded port. A refused connection still proves that the kernel is up.
-func (w *Watch) dial(ctx context.Context, a netip.Addr) {
+// dial connects to a host's noded port. A refused connection still proves that the kernel is up. The noded of a returning
+// host is also asked whether it has started.
+func (w *Watch) dial(ctx context.Context, a netip.Addr, returning bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(a.String(), strconv.Itoa(w.cfg.Port)))
+	starting := false
 	if err == nil {
+		starting = returning && !hasStarted(c.(*net.TCPConn))
 		c.Close()
 	}
 	w.mu.Lock()
 	delete(w.dialing, a)
-	changed := (err == nil || errors.Is(err, syscall.ECONNREFUSED)) && w.table.onDialResponse(a, err == nil, time.Now())
+	if starting {
+		w.table.onNodedStarting(a)
+	}
+	changed := (err == nil || errors.Is(err, syscall.ECONNREFUSED)) && w.table.onDialResponse(a, err == nil && !starting, time.Now())
 	name := w.nodeNameByAddr[a]
 	w.mu.Unlock()
 	if changed {

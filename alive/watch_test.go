@@ -2,13 +2,18 @@ package alive
 
 import (
 	"context"
+	"io"
+	"log"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -91,12 +96,34 @@ func TestWatch_PowerLossAndRecovery(t *testing.T) {
 	poll.Until(t, time.Minute, "a ping is answered", replied, poll.Every(pingInterval))
 	powerOff()
 	next("power lost", "three")
+	w.mu.Lock()
+	w.table.hosts[three].silentSince = time.Now().Add(-time.Minute) // That is long enough for a reboot.
+	w.mu.Unlock()
 	addHost(t, three)
 	l, err := net.Listen("tcp", netip.AddrPortFrom(three, 10250).String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+	var starting atomic.Bool
+	starting.Store(true)
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.Listener, server.Config.ErrorLog = ReportStarting(l, starting.Load), log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+	poll.Until(t, time.Minute, "noded accepts a connection", func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		answered := w.table.hosts[three]
+		return answered.nodedStarting || !answered.nodedSeenAt.IsZero()
+	}, poll.Every(pingInterval))
+	w.Reported("three", time.Now())
+	w.mu.Lock()
+	if !w.table.hosts[three].awaitsNoded() {
+		t.Error("got a host that counts as returned, want one that is still starting")
+	}
+	w.mu.Unlock()
+	starting.Store(false)
 	next("power back")
 }
 

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	v1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
@@ -17,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/internal/podfence"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/sandboxcheck"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/probes"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 )
@@ -133,6 +137,25 @@ func (a *Agent) forget(w *worker) {
 // Healthy returns nil while the sync loop is running. It does not depend on the API server or the runtime being
 // reachable, because restarting the agent fixes neither.
 func (a *Agent) Healthy() error { return a.loop.healthy() }
+
+// ReadyPodsConfirmed reports whether this process has checked each pod that the API shows as ready, and has written the
+// result. After a boot, Services send connections to pods that no longer run until then.
+func (a *Agent) ReadyPodsConfirmed() bool {
+	confirmed := a.loop.sources.initialPodListReceived.Load()
+	a.workers.forEach(func(w *worker) {
+		var pod *v1.Pod
+		w.lock(func() {
+			if !w.gone {
+				pod = w.pod
+			}
+		})
+		isReady := func(c v1.PodCondition) bool { return c.Type == v1.PodReady && c.Status == v1.ConditionTrue }
+		if pod != nil && !pods.Static(pod) && slices.ContainsFunc(pod.Status.Conditions, isReady) && !a.status.Current(pod.UID) {
+			confirmed = false
+		}
+	})
+	return confirmed
+}
 
 // Close stops all pods for a shutdown of the host within the given time, lowest priority first. Each priority waits until
 // the previous one has stopped and its volumes are unmounted. Pods whose containers always restart run again after the

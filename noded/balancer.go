@@ -25,7 +25,6 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/nodeagent/network"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
@@ -90,8 +89,9 @@ func ResetBalancers(cfg config.Config) error { return services.Reset(announcerSt
 type loadBalancers struct {
 	node        *feature.Node
 	cidrs       networks.Networks
-	dataplane   *dataplane.Dataplane
-	podNetwork  *network.Network
+	dataplane   interface{ Status() []dataplane.Status }
+	podNetwork  interface{ Routed() bool }
+	startup     *startup
 	events      record.EventBroadcaster
 	l2Announcer *services.L2Announcer
 	bgp         *services.Speaker
@@ -103,7 +103,8 @@ func (b *loadBalancers) feature() feature.Feature {
 
 // initLoadBalancers creates the L2 announcer and the BGP speaker for Services of type LoadBalancer.
 func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
-	b := &loadBalancers{node: d.node, cidrs: d.networks.Active, dataplane: d.dataplane, podNetwork: d.podNetwork, events: record.NewBroadcaster()}
+	b := &loadBalancers{node: d.node, cidrs: d.networks.Active, dataplane: d.dataplane, podNetwork: d.podNetwork, startup: d.startup,
+		events: record.NewBroadcaster()}
 	d.loadBalancers = b
 	changed := make(chan struct{}, 1)
 	d.failureDetector.Notify(func() {
@@ -130,8 +131,7 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 	return reg.Register(b.bgp)
 }
 
-// podStatusDelay is how long after the Service rules are programmed the API may still show pods from before a reboot as
-// ready.
+// podStatusDelay is how long the Service rules may still have pods from before a reboot, once their status is written.
 const podStatusDelay = 5 * time.Second
 
 // readyAfterDelay returns a function that reports true once delay has passed since ready first returned true. The function is
@@ -155,8 +155,10 @@ func hostShuttingDown() bool {
 }
 
 // canForward reports whether a connection to a Service can reach its pod. Without the routes to the pods, the node would
-// answer it with "network unreachable".
-func (b *loadBalancers) canForward() bool { return b.podNetwork.Routed() && b.serviceRulesReady() }
+// answer it with "network unreachable". During its start, the Services may still list its pods from before a reboot.
+func (b *loadBalancers) canForward() bool {
+	return b.podNetwork.Routed() && b.serviceRulesReady() && !b.startup.inProgress()
+}
 
 // serviceRulesReady reports whether the Service rules have been programmed. One programmed Service is enough, because
 // the first sync writes all of them.

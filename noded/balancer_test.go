@@ -10,6 +10,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
@@ -57,4 +58,48 @@ func TestViewIsCurrent_NeedsWritesAndTheFeed(t *testing.T) {
 			}
 		})
 	}
+}
+
+type forwardingState struct{ rules, routes, podsConfirmed bool }
+
+func (s forwardingState) Routed() bool { return s.routes }
+
+func (s forwardingState) Status() []dataplane.Status {
+	if !s.rules {
+		return nil
+	}
+	return []dataplane.Status{{State: dataplane.Done}}
+}
+
+func TestCanForward_NeedsRulesRoutesAndCurrentPods(t *testing.T) {
+	for _, c := range []struct {
+		state forwardingState
+		want  bool
+	}{
+		{state: forwardingState{rules: true, routes: true, podsConfirmed: true}, want: true},
+		{state: forwardingState{routes: true, podsConfirmed: true}},
+		{state: forwardingState{rules: true, podsConfirmed: true}},
+		{state: forwardingState{rules: true, routes: true}},
+	} {
+		b := loadBalancers{dataplane: c.state, podNetwork: c.state, startup: newStartup(func() bool { return c.state.podsConfirmed })}
+		if got := b.canForward(); got != c.want {
+			t.Errorf("%+v: got %t, want %t", c.state, got, c.want)
+		}
+	}
+}
+
+func TestStartup_EndsOnceAndWithinAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		complete := true
+		finished, stuck := newStartup(func() bool { return complete }), newStartup(func() bool { return false })
+		finished.inProgress()
+		complete = false
+		if finished.inProgress() || !stuck.inProgress() {
+			t.Errorf("got in progress %t and %t, want false and true", finished.inProgress(), stuck.inProgress())
+		}
+		<-time.After(maxStartup)
+		if stuck.inProgress() {
+			t.Error("got a start that is in progress after its limit")
+		}
+	})
 }

@@ -88,6 +88,7 @@ type daemon struct {
 	draClaims        *dra.Claims
 	devices          *deviceManager
 	agent            *nodeagent.Agent
+	startup          *startup
 	storage          storage
 	ceph             *ceph.Client
 	dataplane        *dataplane.Dataplane
@@ -257,6 +258,7 @@ func (d *daemon) initComponents(cfg config.Config) error {
 	if err != nil {
 		return err
 	}
+	d.startup = newStartup(func() bool { return d.podNetwork.Routed() && d.agent.ReadyPodsConfirmed() })
 	d.storage = openStorage(cfg, d.node.Name, d.node.Log)
 	d.csi.agent, d.ceph = d.agent, d.newCephClient()
 	d.csi.plugins.AddBuiltin(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})

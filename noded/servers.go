@@ -38,7 +38,7 @@ func (d *daemon) servers(routes []hostapi.Handler) (feature.List, error) {
 		return hostapi.Serve(ctx, l, hostapi.NewMux(hostapi.NodeSocket, routes))
 	}
 	return feature.List{
-		d.addresses.KubeletAPI(api, d.certs),
+		d.addresses.KubeletAPI(api, d.certs, d.startup.inProgress),
 		feature.Server("health", listenHealth, api.RunHealth),
 		feature.Server("status", listenStatus, serveStatus),
 	}, nil

@@ -112,6 +112,14 @@ func keepTimes(st, base, before, older v1.PodStatus) v1.PodStatus {
 // Equal says whether two statuses are the same to the API.
 func Equal(a, b v1.PodStatus) bool { return apiequality.Semantic.DeepEqual(a, b) }
 
+// Current reports whether a pod's status has been set, and the API has it.
+func (m *Manager) Current(uid types.UID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	want := m.want[uid]
+	return want != nil && (Equal(m.have[uid].Status, want.Status) || m.last[uid].has(want, want.Status))
+}
+
 // Forget ends the sending for a pod.
 func (m *Manager) Forget(uid types.UID) {
 	m.mu.Lock()

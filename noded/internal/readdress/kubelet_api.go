@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/tripod-cluster/tripod/alive"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/server"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
@@ -15,10 +16,13 @@ import (
 )
 
 // KubeletAPI returns the feature that serves the kubelet API. If the configured address is lost, it listens on all
-// addresses instead, and serves only the address update.
-func (m *Manager) KubeletAPI(api *server.Server, certificates *certs.Manager) feature.Feature {
+// addresses instead, and serves only the address update. starting is for the failure detectors of other nodes.
+func (m *Manager) KubeletAPI(api *server.Server, certificates *certs.Manager, starting func() bool) feature.Feature {
 	cfg, fallback := m.Node.Config(), m.lostListenAddress()
-	listen, serve := api.Listen, api.Run
+	listen := api.Listen
+	serve := func(ctx context.Context, l net.Listener) error {
+		return api.Run(ctx, alive.ReportStarting(l, starting))
+	}
 	if fallback {
 		m.Node.Log.Warn("this host has lost the address in noded.yaml, so the kubelet API accepts only `controld readdress`", "ip", cfg.Address)
 		listen = func() (net.Listener, error) { return net.Listen("tcp", ":"+strconv.Itoa(cfg.Port)) }
