@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -49,5 +51,21 @@ func TestPrintStatus_SwitchedOffNodeIsNotUnreachable(t *testing.T) {
 	err := inspect.PrintStatus(&out, peer.Status{Nodes: []peer.NodeStatus{{Name: "host4", SwitchedOff: true, Unreachable: "no route to host"}}})
 	if err != nil || !strings.HasSuffix(out.String(), "SwitchedOff\n") {
 		t.Errorf("got %q, %v; want SwitchedOff as the only reason", &out, err)
+	}
+}
+
+func TestNodePowerStatus_SaysIfFencingCannotRelyOnTheBMC(t *testing.T) {
+	for _, c := range []struct {
+		answer   string
+		wantLine bool
+	}{
+		{answer: `{"power": "On", "noProofOfOff": "no chassis"}`, wantLine: true},
+		{answer: `{"power": "On"}`},
+	} {
+		daemon := &fakeDaemon{handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, c.answer) })}
+		got := daemon.run(t, "node power status host4", "")
+		if got.Err != nil || strings.Contains(got.Stdout, "cannot rely on this BMC") != c.wantLine {
+			t.Errorf("%s: got %+v, want no error and the line: %t", c.answer, got, c.wantLine)
+		}
 	}
 }

@@ -32,6 +32,15 @@ func TestBegin_LaterFormatIsOneWay(t *testing.T) {
 	}
 }
 
+func TestBegin_RefusesTheVersionThatWasRolledBack(t *testing.T) {
+	k := newCoordinatorWithPackage(t, "")
+	rollback := Plan{ID: "1-back", Request: Request{To: "2"}, Back: true, Stage: Done}
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: rollback.storedPlan()}))
+	if _, err := k.Begin(t.Context(), Request{}); !strings.Contains(fmt.Sprint(err), "--to 2") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
 func TestRollback_ComparesSecurityFormats(t *testing.T) {
 	for declared, wantRefused := range map[int]bool{1: true, 2: false, 10: false} {
 		k := newCoordinatorWithPackage(t, fmt.Sprint("Tripod-Security-Format: ", declared))

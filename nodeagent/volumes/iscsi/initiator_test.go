@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
 // sampleRecord is a shortened node record as open-iscsi 2.1.8 writes it for `-o new`.
@@ -415,4 +416,14 @@ func TestAttach_ReadWriteOnceWaitsForAttachment(t *testing.T) {
 		t.Errorf("ReadOnlyMany: got %v, want success without API requests", err)
 	}
 	mustReleasePodVolumes(t, k, "a")
+}
+
+func TestMount_WritesNothingWithoutPermission(t *testing.T) {
+	k, _ := newFakeTarget(t)
+	refusal := errors.New("the exemption is not recorded")
+	v := newTestVolume(k, "a", volumeSourceWithPortal("192.0.2.9"))
+	v.BeforeWrite = func(context.Context, *kind.Volume) error { return refusal }
+	if _, err := k.Mount(t.Context(), v); !errors.Is(err, refusal) {
+		t.Errorf("got %v, want the refusal before the disk is formatted or mounted", err)
+	}
 }

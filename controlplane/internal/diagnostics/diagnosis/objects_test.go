@@ -11,8 +11,10 @@ import (
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
@@ -100,14 +102,24 @@ func TestStuckPodNotes_CountsByCause(t *testing.T) {
 	}
 }
 
+type podCache struct {
+	feature.API
+	pods []*podtable.Row
+}
+
+func (c podCache) CachedNodesAndPods() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error) {
+	return nil, nil, c.pods, nil
+}
+
 func TestStartingPodsNote_CountsWhatIsNotStuck(t *testing.T) {
 	now := time.Now()
 	pending := func(name string, age time.Duration) *corev1.Pod {
 		meta := metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: metav1.NewTime(now.Add(-age))}
 		return &corev1.Pod{ObjectMeta: meta, Status: corev1.PodStatus{Phase: corev1.PodPending}}
 	}
-	got := startingPodsNote(podtable.FromPods([]*corev1.Pod{pending("new", time.Second), pending("stuck", time.Hour)}), now)
-	if want := "starting or not ready: 1 of 2 pods (shop/new)"; len(got) != 1 || got[0].Message != want {
+	api := podCache{pods: podtable.FromPods([]*corev1.Pod{pending("new", time.Second), pending("stuck", time.Hour)})}
+	got := Doctor{Peer: &feature.Peer{API: api}}.Feature().Details(t.Context(), nil)
+	if want := "starting or not ready: 1 of 2 pods (shop/new)"; len(got) != 2 || got[1].Message != want {
 		t.Errorf("got %v, want %q", got, want)
 	}
 }
