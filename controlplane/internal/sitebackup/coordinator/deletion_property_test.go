@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -34,6 +35,7 @@ const (
 	claimDeleted        eventKind = "a PVC is deleted"
 	podDeleted          eventKind = "a pod is deleted"
 	captureDisturbed    eventKind = "a pod disturbs the next capture"
+	nodeDisconnected    eventKind = "the next job loses the leader after its pre hooks"
 )
 
 // event happens before a step of the backup. target selects a pod or a volume.
@@ -43,7 +45,9 @@ type event struct {
 }
 
 var events = rapid.Custom(func(t *rapid.T) event {
-	kinds := []eventKind{claimAndPodsDeleted, leaderChanged, claimReplaced, captureDisturbed, podDeleted, claimDeleted, namespaceDeleted}
+	kinds := []eventKind{
+		claimAndPodsDeleted, nodeDisconnected, leaderChanged, claimReplaced, captureDisturbed, podDeleted, claimDeleted, namespaceDeleted,
+	}
 	return event{
 		step: rapid.IntRange(0, 8).Draw(t, "step"), target: rapid.IntRange(0, 3).Draw(t, "target"), kind: rapid.SampledFrom(kinds).Draw(t, "kind"),
 	}
@@ -64,10 +68,12 @@ type scenario struct {
 	pods                 []*simulatedPod
 	events               []event
 	steps, created       int
-	// repeats counts the leader changes and disturbed captures, each of which may run the hooks again.
-	repeats                    int
-	disturbs, namespaceDeleted bool
-	failures                   []error
+	// repeats counts the leader changes, disconnections and disturbed captures, each of which may run the hooks again.
+	repeats                                 int
+	disturbs, disconnects, namespaceDeleted bool
+	failures                                []error
+	// listed has the UIDs of the PVCs in the sets, and saved those with data.
+	listed, saved map[string]bool
 }
 
 func (s *scenario) draw(t *rapid.T) {
@@ -111,6 +117,8 @@ func (s *scenario) apply(e event) error {
 		s.endTerm()
 	case e.kind == captureDisturbed:
 		s.disturbs = s.repeats < maxAttempts-1
+	case e.kind == nodeDisconnected:
+		s.disconnects = true
 	case s.namespaceDeleted:
 	case e.kind == namespaceDeleted:
 		return s.deleteNamespace()
@@ -174,42 +182,60 @@ func (s *scenario) lead() (interrupted bool, _ error) {
 	return false, backup.err
 }
 
-func (s *scenario) checkSet() error {
+// checkSet checks and deletes the newest set. Only a disconnection may have made it partial.
+func (s *scenario) checkSet() (partial bool, _ error) {
 	set, err := s.Find(s.t.Context(), sitebackup.LatestSet)
+	if err != nil {
+		return false, err
+	}
+	names := map[sitebackup.Claim]bool{}
+	for _, entry := range set.Volumes {
+		if names[entry.Claim] {
+			return false, fmt.Errorf("the set has two volumes of the name %s", entry.Key())
+		}
+		names[entry.Claim], s.listed[entry.UID] = true, true
+		i := slices.IndexFunc(s.volumes, func(v *simulatedVolume) bool { return v.uid == entry.UID })
+		switch {
+		case entry.Outcome == sitebackup.Failed && strings.Contains(entry.Reason, errDisconnected.Error()):
+			partial = true
+		case i >= 0:
+			if err := s.checkContent(entry, s.volumes[i].handle); err != nil {
+				return false, err
+			}
+			s.saved[entry.UID] = true
+		}
+	}
+	return partial, s.DeleteSet(s.t.Context(), set.ID)
+}
+
+func (s *scenario) checkContent(entry sitebackup.Volume, want string) error {
+	if entry.Outcome != sitebackup.Saved {
+		return fmt.Errorf("got the volume %+v, want it to be saved", entry)
+	}
+	snapshot, err := s.Store.Get(s.t.Context(), "repositories/"+entry.Data.Repository+"/snapshots/"+entry.Data.Snapshot, 0, 0)
 	if err != nil {
 		return err
 	}
-	names := map[sitebackup.Claim]bool{}
-	for _, v := range set.Volumes {
-		if names[v.Claim] {
-			return fmt.Errorf("the set has two volumes of the name %s", v.Key())
-		}
-		names[v.Claim] = true
+	got, err := io.ReadAll(snapshot)
+	if err := errors.Join(err, snapshot.Close()); err != nil || string(got) != want {
+		return fmt.Errorf("got the data %q (%v) for %s, want %q", got, err, entry.Key(), want)
 	}
+	return nil
+}
+
+func (s *scenario) checkVolumesAndHooks() error {
 	for _, v := range s.volumes {
-		i := slices.IndexFunc(set.Volumes, func(entry sitebackup.Volume) bool { return entry.UID == v.uid })
-		if i < 0 || set.Volumes[i].Outcome != sitebackup.Saved {
-			return fmt.Errorf("got the volumes %+v, want %s (%s) to be saved", set.Volumes, v.name, v.uid)
-		}
-		data := set.Volumes[i].Data
-		snapshot, err := s.Store.Get(s.t.Context(), "repositories/"+data.Repository+"/snapshots/"+data.Snapshot, 0, 0)
-		if err != nil {
-			return err
-		}
-		got, err := io.ReadAll(snapshot)
-		if err := errors.Join(err, snapshot.Close()); err != nil || string(got) != v.handle {
-			return fmt.Errorf("got the data %q (%v) for %s, want %q", got, err, v.name, v.handle)
+		if !s.saved[v.uid] {
+			return fmt.Errorf("no set has the volume %s (%s)", v.name, v.uid)
 		}
 	}
 	for _, p := range s.pods {
-		isInSet := func(v *simulatedVolume) bool {
-			return slices.ContainsFunc(set.Volumes, func(entry sitebackup.Volume) bool { return entry.UID == v.uid })
-		}
-		if p.locks != 0 || p.hookRuns > 1+s.repeats || p.hookRuns > 0 && !slices.ContainsFunc(p.volumes, isInSet) {
+		isListed := func(v *simulatedVolume) bool { return s.listed[v.uid] }
+		if p.locks != 0 || p.hookRuns > 1+s.repeats || p.hookRuns > 0 && !slices.ContainsFunc(p.volumes, isListed) {
 			return fmt.Errorf("the pre hook of pod %s ran %d times, and %d post hooks are missing", p.name, p.hookRuns, p.locks)
 		}
 	}
-	return s.DeleteSet(s.t.Context(), set.ID)
+	return nil
 }
 
 // deleteAll deletes what is left, and waits until every deletion is complete.
@@ -238,16 +264,20 @@ func (s *scenario) run() error {
 	if err := s.createObjects(); err != nil {
 		return err
 	}
-	for interrupted := true; interrupted; {
-		var err error
-		if interrupted, err = s.lead(); err != nil {
+	s.listed, s.saved = map[string]bool{}, map[string]bool{}
+	for partial := true; partial; {
+		interrupted, err := s.lead()
+		if err := errors.Join(err, errors.Join(s.failures...)); err != nil {
+			return err
+		}
+		if interrupted {
+			continue
+		}
+		if partial, err = s.checkSet(); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(s.failures...); err != nil {
-		return err
-	}
-	if err := s.checkSet(); err != nil {
+	if err := s.checkVolumesAndHooks(); err != nil {
 		return err
 	}
 	holds, err := records.List[sitebackup.Hold](s.runs.Records, sitebackup.HoldsPrefix)

@@ -81,7 +81,10 @@ func (s *scenario) RunJob(ctx context.Context, node string, job sitebackup.Job, 
 		return nil, err
 	}
 	s.step()
-	captureErr := s.capture(backup)
+	if s.takeDisconnection() {
+		return nil, errDisconnected
+	}
+	contents, captureErr := s.capture(backup)
 	if err := await(); err != nil {
 		return nil, err
 	}
@@ -93,7 +96,19 @@ func (s *scenario) RunJob(ctx context.Context, node string, job sitebackup.Job, 
 		return nil, captureErr
 	}
 	s.step()
-	return s.upload(ctx, backup)
+	return s.upload(ctx, backup, contents)
+}
+
+var errDisconnected = errors.New("the node has lost its connection")
+
+func (s *scenario) takeDisconnection() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.disconnects {
+		return false
+	}
+	s.disconnects, s.repeats = false, s.repeats+1
+	return true
 }
 
 func (s *scenario) runPreHooks(node string, job *sitebackup.BackupJob) (runPostHooks func()) {
@@ -116,33 +131,37 @@ func (s *scenario) runPreHooks(node string, job *sitebackup.BackupJob) (runPostH
 	}
 }
 
-func (s *scenario) capture(job *sitebackup.BackupJob) error {
+// capture returns the content of each volume: its handle, followed by the pods whose pre hooks are not in effect. A node
+// runs its post hooks as soon as it loses the leader, so such a capture can happen. It must not get into a set.
+func (s *scenario) capture(job *sitebackup.BackupJob) (contents []string, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.disturbs && len(job.Volumes) > 0 {
 		s.disturbs, s.repeats = false, s.repeats+1
-		return sitebackup.ErrDisturbed
+		return nil, sitebackup.ErrDisturbed
 	}
 	for _, v := range job.Volumes {
+		content := v.Handle
 		for _, pod := range s.pods {
 			uses := slices.ContainsFunc(pod.volumes, func(used *simulatedVolume) bool { return used.handle == v.Handle })
 			if uses && pod.needsHooks() && !pod.isLate && pod.locks != 1 {
-				s.failures = append(s.failures, fmt.Errorf("%s was captured while %d pre hooks of pod %s were in effect, want 1", v.Key(), pod.locks, pod.name))
+				content += fmt.Sprintf(", captured while %d pre hooks of pod %s were in effect", pod.locks, pod.name)
 			}
 		}
+		contents = append(contents, content)
 	}
-	return nil
+	return contents, nil
 }
 
-// upload stores each volume's handle as its snapshot.
-func (s *scenario) upload(ctx context.Context, job *sitebackup.BackupJob) (results []sitebackup.VolumeResult, _ error) {
-	for _, v := range job.Volumes {
+// upload stores each volume's content as its snapshot.
+func (s *scenario) upload(ctx context.Context, job *sitebackup.BackupJob, contents []string) (results []sitebackup.VolumeResult, _ error) {
+	for i, v := range job.Volumes {
 		if s.storage.isErased(v.Handle) {
 			return nil, errors.New("the volume has been erased")
 		}
 		snapshot := rand.Text()
 		for _, name := range []string{"config", "snapshots/" + snapshot} {
-			if err := s.Store.Put(ctx, "repositories/"+v.Repository+"/"+name, strings.NewReader(v.Handle), int64(len(v.Handle))); err != nil {
+			if err := s.Store.Put(ctx, "repositories/"+v.Repository+"/"+name, strings.NewReader(contents[i]), int64(len(contents[i]))); err != nil {
 				return nil, err
 			}
 		}
