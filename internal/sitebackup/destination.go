@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"time"
 )
 
 // Format is the version of the layout, the Marker and the Set. A higher version is neither read nor deleted.
@@ -61,6 +62,8 @@ type ObjectStore interface {
 	Delete(ctx context.Context, name string) error
 	// RemovePartial deletes the remains of interrupted uploads. No Put may be running.
 	RemovePartial(ctx context.Context) error
+	// LongestWait returns how long the destination has kept a running call waiting, or 0.
+	LongestWait() time.Duration
 	// String names the destination in messages.
 	String() string
 	io.Closer

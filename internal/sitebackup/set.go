@@ -96,6 +96,8 @@ const (
 type Check struct {
 	Time   time.Time `json:"time"`
 	Damage string    `json:"damage,omitempty"`
+	// Snapshots has the IDs of the snapshots that were read. It is nil if the check has not recorded them.
+	Snapshots []string `json:"snapshots,omitzero"`
 }
 
 // SetState says whether a set can be relied on.

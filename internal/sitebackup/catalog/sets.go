@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
@@ -113,31 +114,40 @@ func describe(set sitebackup.Set, checks map[string]sitebackup.Check) sitebackup
 	if len(set.MissingSupply) > 0 || len(set.MissingHosts) > 0 {
 		info.State = sitebackup.Partial
 	}
-	repositories := []string{set.Site.Repository}
+	parts := []sitebackup.Data{set.Site}
 	for _, v := range set.Volumes {
 		switch v.Outcome {
 		case sitebackup.Saved:
-			repositories = append(repositories, v.Data.Repository)
+			parts = append(parts, v.Data)
 		case sitebackup.Failed:
 			info.State = sitebackup.Partial
 		}
 	}
-	oldest, damage := checks[set.Site.Repository].Time, map[string]string{}
-	for _, repository := range repositories {
-		check := checks[repository]
+	oldest, damage, wasRead := checks[set.Site.Repository].Time, map[string]string{}, true
+	for _, part := range parts {
+		check := checks[part.Repository]
 		if check.Damage != "" {
-			damage[repository] = check.Damage
+			damage[part.Repository] = check.Damage
 		}
+		wasRead = wasRead && covers(check, part.Snapshot, set.Finished)
 		if check.Time.Before(oldest) {
 			oldest = check.Time
 		}
 	}
 	if len(damage) > 0 {
 		info.State, info.Damage = sitebackup.Damaged, damage
-	} else if !oldest.Before(set.Finished) {
+	} else if wasRead {
 		info.Verified = oldest
 	}
 	return info
+}
+
+// covers reports whether a check has read a snapshot. The times say less, because a clock can go back.
+func covers(check sitebackup.Check, snapshot string, written time.Time) bool {
+	if check.Snapshots == nil {
+		return !check.Time.Before(written)
+	}
+	return slices.Contains(check.Snapshots, snapshot)
 }
 
 // Find reads the sets and returns the one that Select chooses.

@@ -24,12 +24,12 @@ func Open(c peer.Config) (sitebackup.ObjectStore, error) {
 		endpoint, _, _ := strings.Cut(s3.Endpoint, "?") // The query may contain a signature.
 		description := "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", s3.Bucket, s3.Prefix)
 		const advice = "the bucket has no " + sitebackup.RootDir + " below that prefix: check backupS3.bucket and backupS3.prefix"
-		return store{backend: &s3Backend{config: storageclient.S3(s3)}, description: description, emptyAdvice: advice}, nil
+		return newStore(description, &s3Backend{config: storageclient.S3(s3)}).withEmptyAdvice(advice), nil
 	case ssh.Set():
 		files := &fileBackend{root: path.Join(ssh.Directory, sitebackup.RootDir), connector: newSFTPPool(storageclient.SSH(ssh))}
 		files.noParentAdvice = "the directory does not exist on the server: create it, or correct backupSSH.directory"
 		description := fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory)
-		return store{backend: files, description: description, emptyAdvice: "check backupSSH.directory"}, nil
+		return newStore(description, files).withEmptyAdvice("check backupSSH.directory"), nil
 	case c.BackupDirectory.Path != "":
 		return Directory(c.BackupDirectory.Path), nil
 	}

@@ -8,11 +8,14 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
+	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/destination"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/gateway"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
@@ -90,6 +93,25 @@ func testRestic(t *testing.T, s sitebackup.ObjectStore, disk string, env ...stri
 	if got, err := dump.Output(); err != nil || !bytes.Equal(got, data) {
 		t.Errorf("restic alone: got %d bytes, %v, want the file", len(got), err)
 	}
+}
+
+func wantAdvice(t *testing.T, config peer.Config, want string) {
+	t.Helper()
+	_, err := catalog.ReadMarker(t.Context(), open(t, config))
+	if !errors.Is(err, catalog.ErrNotInitialized) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "mount") {
+		t.Errorf("got %v, want an uninitialized destination with %q, and no advice to mount a disk", err, want)
+	}
+}
+
+func TestMinIO_EmptyDestinationNamesItsSettings(t *testing.T) {
+	wantAdvice(t, startMinIO(t, smallDisk(t)), "check backupS3.bucket and backupS3.prefix")
+}
+
+func TestOpenSSH_EmptyDestinationNamesItsSetting(t *testing.T) {
+	config, _ := startOpenSSH(t, smallDisk(t))
+	wantAdvice(t, config, "check backupSSH.directory")
+	config.BackupSSH.Directory += "/missing"
+	wantAdvice(t, config, "the directory does not exist on the server")
 }
 
 func TestOpenSSH_Reconnects(t *testing.T) {

@@ -7,12 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
-// stallTimeout is how long a server may take to accept or deliver more data.
+// stallTimeout is how long a server may take to accept or deliver more data. It also lets a call survive a network outage
+// of up to 100 seconds. TCP doubles the pause between retransmissions, so the call continues only some time after the outage.
 const stallTimeout = 2 * time.Minute
 
 var errStalled = fmt.Errorf("the destination has not responded for %v", stallTimeout)
@@ -34,10 +36,31 @@ type store struct {
 	description string
 	// emptyAdvice says what to check if the destination has no marker.
 	emptyAdvice string
+	waits       *waitingCalls
 }
 
 func newStore(description string, b backend) store {
-	return store{backend: b, description: description, emptyAdvice: "mount the disk"}
+	return store{backend: b, description: description, emptyAdvice: "mount the disk", waits: &waitingCalls{since: map[*call]time.Time{}}}
+}
+
+func (s store) withEmptyAdvice(advice string) store {
+	s.emptyAdvice = advice
+	return s
+}
+
+// waitingCalls has the calls whose timers run.
+type waitingCalls struct {
+	mu    sync.Mutex
+	since map[*call]time.Time
+}
+
+func (s store) LongestWait() (longest time.Duration) {
+	s.waits.mu.Lock()
+	defer s.waits.mu.Unlock()
+	for _, since := range s.waits.since {
+		longest = max(longest, time.Since(since))
+	}
+	return longest
 }
 
 func (s store) String() string { return s.description }
@@ -47,23 +70,36 @@ type call struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
+	waits  *waitingCalls
 	// what describes the call, and where names the destination.
 	what, where string
 }
 
 // begin starts a call. The call is already cancelled if the name is invalid.
 func (s store) begin(ctx context.Context, verb, name string) *call {
-	c := &call{what: fmt.Sprintf("%s %s at %s", verb, name, s), where: s.description}
+	c := &call{what: fmt.Sprintf("%s %s at %s", verb, name, s), where: s.description, waits: s.waits}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.timer = time.AfterFunc(stallTimeout, func() { c.cancel(errStalled) })
+	c.resume()
 	if !fs.ValidPath(name) || strings.ContainsAny(name, "\\\x00") || name == "." && verb != "list" {
 		c.cancel(fs.ErrInvalid)
 	}
 	return c
 }
 
-func (c *call) pause()  { c.timer.Stop() }
-func (c *call) resume() { c.timer.Reset(stallTimeout) }
+func (c *call) pause() {
+	c.timer.Stop()
+	c.waits.mu.Lock()
+	defer c.waits.mu.Unlock()
+	delete(c.waits.since, c)
+}
+
+func (c *call) resume() {
+	c.timer.Reset(stallTimeout)
+	c.waits.mu.Lock()
+	defer c.waits.mu.Unlock()
+	c.waits.since[c] = time.Now()
+}
 
 func (c *call) end() {
 	c.pause()

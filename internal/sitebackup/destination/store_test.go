@@ -218,7 +218,17 @@ func TestPut_TimeoutCountsOnlyTheDestinationsDelay(t *testing.T) {
 			fmt.Fprint(w, "x")
 			w.Close()
 		})
+		for at, want := range map[time.Duration]time.Duration{time.Minute: 0, 61 * time.Minute: time.Minute} {
+			time.AfterFunc(at, func() {
+				if got := s.LongestWait(); got != want {
+					t.Errorf("after %v: got a wait of %v, want %v", at, got, want)
+				}
+			})
+		}
 		wantFailure(t, s.Put(t.Context(), "a", r, 1), "has not responded")
+		if got := s.LongestWait(); got != 0 {
+			t.Errorf("after the call: got a wait of %v, want none", got)
+		}
 		if got := time.Since(start); got != 62*time.Minute {
 			t.Errorf("got the error after %v, want 1h2m", got)
 		}

@@ -106,11 +106,12 @@ func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled 
 		t.finish(err)
 		return run, err
 	}
-	go c.execute(t, kind, run, w)
+	go c.execute(t, kind, run, w, s.Store)
 	return run, nil
 }
 
-func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, w work) {
+// execute takes a nil destination if it could not be opened.
+func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, w work, destination sitebackup.ObjectStore) {
 	log, started, p := c.log.With("kind", kind, "id", run.ID), time.Now(), &progress{}
 	log.Info("run started", "scheduled", run.Scheduled)
 	reporting, stop := context.WithCancel(t.ctx)
@@ -119,6 +120,9 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 		for pause := time.Second; delay.Sleep(reporting, pause); pause = progressInterval {
 			current := run
 			current.Progress = p.total(time.Since(started))
+			if destination != nil {
+				current.Progress = withWait(current.Progress, destination.LongestWait())
+			}
 			_ = c.runs.save(reporting, kind, current) // The next report replaces a lost one.
 		}
 	})

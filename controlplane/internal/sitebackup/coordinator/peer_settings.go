@@ -2,35 +2,59 @@ package coordinator
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
-	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
+const peerSettingsTimeout = 2 * time.Second
+
 // checkDestinations compares this peer's destination with those of the others, because any of them can become the leader.
-// Other checks report the peers that do not answer.
+// Other checks report the unreachable peers.
 func (s Site) checkDestinations(own string) feature.Check {
 	return func(ctx context.Context, status *peer.Status) []health.Warning {
-		others := slices.DeleteFunc(hostclient.Peers(s.Raft.Members(), s.Raft.ID(), s.Config.APIPort), func(host hostclient.Host) bool {
-			return host.Self || !slices.ContainsFunc(status.Peers, func(p peer.PeerStatus) bool { return p.ID == host.ID && p.Reachable })
-		})
-		ask := func(ctx context.Context, host hostclient.Host) (sitebackup.Status, error) {
-			return hostapi.Call(ctx, s.Hosts.Target(host), sitebackup.StatusRoute, hostapi.None{})
-		}
-		destinations := []peerDestination{{peer: s.Identity.Name, destination: own}}
-		for _, r := range hostclient.FanOut(ctx, others, hostclient.Limits{Concurrency: 8, Timeout: time.Second}, ask) {
-			if r.Err == nil {
-				destinations = append(destinations, peerDestination{peer: r.Host.Name, destination: r.Value.Destination})
+		others := map[string]hostapi.Target{}
+		for _, member := range s.Raft.Members() {
+			isReachable := slices.ContainsFunc(status.Peers, func(p peer.PeerStatus) bool { return p.ID == member.ID.String() && p.Reachable })
+			if member.ID != s.Raft.ID() && isReachable && len(member.APIURLs) > 0 {
+				others[member.Name] = hostapi.Endpoint{Client: s.Hosts.Peers, URL: member.APIURLs[0]}
 			}
 		}
-		return feature.AddProblems(status, destinationWarnings(destinations))
+		differences, unchecked := compareDestinations(ctx, peerDestination{peer: s.Identity.Name, destination: own}, others)
+		return append(feature.AddProblems(status, differences), unchecked...)
 	}
+}
+
+// compareDestinations takes the other peers by name.
+func compareDestinations(ctx context.Context, own peerDestination, others map[string]hostapi.Target) (differences, unchecked []health.Warning) {
+	ctx, cancel := context.WithTimeout(ctx, peerSettingsTimeout)
+	defer cancel()
+	type answer struct {
+		peerDestination
+		err error
+	}
+	ask := func(name string) answer {
+		status, err := hostapi.Call(ctx, others[name], sitebackup.StatusRoute, hostapi.None{})
+		return answer{peerDestination{peer: name, destination: status.Destination}, err}
+	}
+	destinations := []peerDestination{own}
+	for _, a := range health.Map(slices.Sorted(maps.Keys(others)), ask) {
+		switch {
+		case errors.Is(a.err, hostapi.ErrUnsupported): // Its release makes no backups, which the upgrade changes.
+		case a.err != nil:
+			unchecked = append(unchecked, feature.Unchecked(a.peer, "the backup destination of peer "+a.peer, a.err))
+		default:
+			destinations = append(destinations, a.peerDestination)
+		}
+	}
+	return destinationWarnings(destinations), unchecked
 }
 
 // peerDestination has an empty destination for a peer that has none.

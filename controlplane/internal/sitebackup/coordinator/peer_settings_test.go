@@ -1,10 +1,14 @@
 package coordinator
 
 import (
+	"io"
+	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func TestDestinationWarnings_NameThePeersThatDiffer(t *testing.T) {
@@ -19,4 +23,31 @@ func TestDestinationWarnings_NameThePeersThatDiffer(t *testing.T) {
 		wantEqual(t, "has a warning: "+got, got != "", c.want != "")
 		wantText(t, got, c.want)
 	}
+}
+
+// answeringPeer is the body of a peer's status. A peer with an empty one never answers.
+type answeringPeer string
+
+func (p answeringPeer) Send(_ hostapi.Spec, r *http.Request) (*http.Response, error) {
+	if p == "" {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	header := http.Header{"Content-Type": {"application/json"}}
+	return &http.Response{StatusCode: http.StatusOK, Header: header, Body: io.NopCloser(strings.NewReader(string(p)))}, nil
+}
+
+func TestCompareDestinations_SilentPeerNeitherAgreesNorDiffers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		others := map[string]hostapi.Target{
+			"same": answeringPeer(`{"destination": "/mnt on a"}`), "other": answeringPeer(`{"destination": "/mnt on b"}`), "silent": answeringPeer(""),
+		}
+		differences, unchecked := compareDestinations(t.Context(), peerDestination{peer: "a", destination: "/mnt on a"}, others)
+		if len(differences) != 1 || differences[0].Host != "other" {
+			t.Errorf("got the differences %v, want one of the peer other", differences)
+		}
+		if len(unchecked) != 1 || unchecked[0].Host != "silent" || unchecked[0].Code != health.StatusIncomplete {
+			t.Errorf("got the unchecked peers %v, want the peer silent", unchecked)
+		}
+	})
 }

@@ -94,6 +94,17 @@ func (p *progress) total(elapsed time.Duration) sitebackup.Progress {
 	return sum
 }
 
+// reportedWait is longer than a working destination takes for a call.
+const reportedWait = 15 * time.Second
+
+// withWait names a long wait for the destination in the step.
+func withWait(p sitebackup.Progress, wait time.Duration) sitebackup.Progress {
+	if wait >= reportedWait {
+		p.Step = fmt.Sprintf("%s, waiting for the destination for %v", cmp.Or(p.Step, "starting"), wait.Round(time.Second))
+	}
+	return p
+}
+
 func describeProgress(p sitebackup.Progress) string {
 	text := cmp.Or(p.Step, "starting")
 	if p.TotalBytes > 0 {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/delay"
@@ -31,17 +32,32 @@ type summary struct {
 
 	mu       sync.Mutex
 	lastRead time.Time // It is zero while the destination must be read again.
+	// stopPeriodic cancels the current update of maintain.
+	stopPeriodic atomic.Pointer[context.CancelFunc]
 }
 
 // maintain rebuilds the records, and then updates them until ctx ends.
 func (m *summary) maintain(ctx context.Context) {
-	for m.refresh(ctx); delay.Sleep(ctx, claimSyncInterval); {
-		m.sync(ctx, destinationSyncInterval)
+	for m.syncPeriodically(ctx, 0); delay.Sleep(ctx, claimSyncInterval); {
+		m.syncPeriodically(ctx, destinationSyncInterval)
 	}
 }
 
-// refresh is called when the destination has changed. maintain retries after a failure.
-func (m *summary) refresh(ctx context.Context) { m.sync(ctx, 0) }
+func (m *summary) syncPeriodically(ctx context.Context, maxAge time.Duration) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.stopPeriodic.Store(&cancel)
+	m.sync(ctx, maxAge)
+}
+
+// refresh is called when the destination has changed. It replaces a running update of maintain, which may be waiting on
+// a connection from before a network outage. maintain retries after a failure.
+func (m *summary) refresh(ctx context.Context) {
+	if stop := m.stopPeriodic.Load(); stop != nil {
+		(*stop)()
+	}
+	m.sync(ctx, 0)
+}
 
 func (m *summary) sync(ctx context.Context, maxAge time.Duration) {
 	m.mu.Lock()

@@ -109,7 +109,7 @@ func (c *coordinator) checkRepository(ctx context.Context, s session, name strin
 	if err := c.confirm(ctx, s); err != nil { // A disk that was removed is not damaged.
 		return "", err
 	}
-	check := sitebackup.Check{Time: time.Now().UTC(), Damage: damage}
+	check := sitebackup.Check{Time: time.Now().UTC(), Damage: damage, Snapshots: append([]string{}, snapshots...)}
 	return damage, access.WithReserve(ctx, s.Store, func() error { return s.WriteCheck(ctx, name, check) })
 }
 
