@@ -61,8 +61,9 @@ func printStorage(w io.Writer, s cephapi.Status) error {
 	return err
 }
 
-// changeStorage confirms a change, prints its progress, and then prints done.
+// changeStorage confirms a change, prints its progress, and then prints done. A warning makes the exit code 2.
 func changeStorage[Request any](c *cobra.Command, route hostapi.Route[Request, hostapi.Raw], request Request, effects, done string) error {
+	warned := false
 	sent, err := confirmAndSend(c, cli.Plan{Effects: effects}, func(ctx context.Context) error {
 		response, err := hostapi.Open(ctx, admin, route, request)
 		if err != nil {
@@ -79,13 +80,18 @@ func changeStorage[Request any](c *cobra.Command, route hostapi.Route[Request, h
 			case step.Done:
 				return nil
 			}
+			warned = warned || strings.HasPrefix(step.Message, cephapi.WarningPrefix)
 			fmt.Fprintln(c.OutOrStdout(), step.Message)
 		}
 	})
-	if sent {
-		fmt.Fprintln(c.OutOrStdout(), done)
+	if !sent {
+		return err
 	}
-	return err
+	fmt.Fprintln(c.OutOrStdout(), done)
+	if warned {
+		return cli.Exit(cli.ExitDegraded, errors.New("a part of the change has failed or is not verified: see the warnings above"))
+	}
+	return nil
 }
 
 func storageEnableCommand() *cobra.Command {
@@ -98,7 +104,7 @@ from a bundle that was built with WITH=ceph. Each of the nodes reserves 3 GiB of
 memory. Volumes work once three hosts have a disk.
 
 Run the command again to continue after an interruption. To replace a host, name
-the new one in its place.`,
+the new one in its place. The exit code is 2 if there is a warning.`,
 		Example:           "  controld storage enable server1 server2 server3",
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.ExactArgs(3),

@@ -30,7 +30,11 @@ func storageConnectCommand() *cobra.Command {
 		Long: `Create the StorageClass replicated for a pool of an existing Ceph cluster, and the
 class shared for one of its file systems. A monitor is an IP address with an
 optional port, by default 3300. Every peer needs the package ceph-common. The
-command installs Ceph's client on all nodes. Run it again to change the key.`,
+command installs Ceph's client on all nodes. Run it again to change the key.
+
+It refuses a file system while Ceph has settings that put shared volumes at
+risk, and prints the commands that change them. The exit code is 2 if there is a
+warning.`,
 		Example:           "  controld storage connect --keyring tripod.keyring --pool kube --file-system kubefs 192.0.2.1",
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.MinimumNArgs(1),
@@ -100,7 +104,8 @@ func storageDisconnectCommand() *cobra.Command {
 		Use:   "disconnect",
 		Short: "Stop using the Ceph cluster",
 		Long: `Delete the StorageClasses of Ceph, and forget its key. No PV may use it. Ceph
-itself keeps running, and keeps its data.`,
+itself keeps running, and keeps its data. The exit code is 2 if there is a
+warning.`,
 		Example: "  controld storage disconnect",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

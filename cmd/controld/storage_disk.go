@@ -23,6 +23,7 @@ func storageDiskCommand() *cobra.Command {
 	c.AddCommand(storageDiskAddCommand(), storageDiskRemoveCommand(), cli.Reporting(&cobra.Command{
 		Use:     "list",
 		Short:   "List the disks of Ceph",
+		Long:    "List the disks of Ceph. The exit code is 2 if the state of a disk is not verified.",
 		Example: "  controld storage disk list",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -32,10 +33,16 @@ func storageDiskCommand() *cobra.Command {
 				return err
 			case !status.Connected:
 				return errors.New("the cluster has no Ceph: run `controld storage enable`")
-			case len(status.Disks) == 0 && (status.Health == "" || status.Bytes > 0):
+			case len(status.Disks) == 0 && (status.Health == "" || status.Bytes > 0 || status.DisksWarning != ""):
 				return errors.New(strings.Join(status.Warnings, "\n"))
 			}
-			return cli.Print(c, status.Disks, func(w io.Writer) error { return printCephDisks(w, status.Disks) })
+			if err := cli.Print(c, status.Disks, func(w io.Writer) error { return printCephDisks(w, status.Disks) }); err != nil {
+				return err
+			}
+			if status.DisksWarning != "" {
+				return cli.Exit(cli.ExitDegraded, errors.New(status.DisksWarning))
+			}
+			return nil
 		},
 	}))
 	return c
@@ -80,7 +87,8 @@ func storageDiskRemoveCommand() *cobra.Command {
 		Short: "Move a disk's data elsewhere, and remove the disk from Ceph",
 		Long: `Wait until all data has three copies without a disk, and then remove it. The disk
 may have failed. It is not erased. Add its replacement first. Run the command
-again to continue after an interruption.`,
+again to continue after an interruption. The exit code is 2 if there is a
+warning.`,
 		Example:           "  controld storage disk remove 2",
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.ExactArgs(1),

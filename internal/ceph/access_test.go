@@ -19,12 +19,18 @@ import (
 	"github.com/tripod-cluster/tripod/internal/ceph/cephtest"
 )
 
-// lastingBlocks counts the entries on the blocklist that outlast Ceph's own by far.
-func lastingBlocks(t *testing.T, c *cephtest.Cluster) (count int) {
+// blocklist returns the end of each address's entry.
+func blocklist(t *testing.T, c *cephtest.Cluster) map[string]string {
 	t.Helper()
 	var osdMap struct{ Blocklist map[string]string }
 	must(t, json.Unmarshal([]byte(c.Run(t, "ceph", "osd", "dump", "--format=json")), &osdMap))
-	for _, until := range osdMap.Blocklist {
+	return osdMap.Blocklist
+}
+
+// lastingBlocks counts the entries on the blocklist that outlast Ceph's own by far.
+func lastingBlocks(t *testing.T, c *cephtest.Cluster) (count int) {
+	t.Helper()
+	for _, until := range blocklist(t, c) {
 		if until > time.Now().AddDate(1, 0, 0).Format(time.DateOnly) {
 			count++
 		}
@@ -102,9 +108,7 @@ func testOneWriter(t *testing.T, c *cephtest.Cluster) {
 func testEvictionLasts(t *testing.T, c *cephtest.Cluster) {
 	const address = "127.0.0.1:0/4711"
 	c.Run(t, "ceph", "osd", "blocklist", "add", address)
-	var osdMap struct{ Blocklist map[string]string }
-	must(t, json.Unmarshal([]byte(c.Run(t, "ceph", "osd", "dump", "--format=json")), &osdMap))
-	if until := osdMap.Blocklist[address]; until < time.Now().AddDate(0, 0, 28).Format(time.DateOnly) {
+	if until := blocklist(t, c)[address]; until < time.Now().AddDate(0, 0, 28).Format(time.DateOnly) {
 		t.Errorf("got an entry until %q, want one for 30 days", until)
 	}
 }
@@ -118,25 +122,24 @@ func testEvictionIgnoresSlowOSDs(t *testing.T, c *cephtest.Cluster) {
 	}
 }
 
-// testEvictionWarnings goes from the settings of an external cluster to those of Tripod by the commands in the warnings.
-func testEvictionWarnings(t *testing.T, c *cephtest.Cluster) {
-	warnings := func(usesFileSystem bool, want int) []string {
+// testUnsafeSettings goes from the settings of an external cluster to those of Tripod by the commands in the messages.
+func testUnsafeSettings(t *testing.T, c *cephtest.Cluster) {
+	problems := func(want int) []string {
 		t.Helper()
-		got, err := c.Admin.EvictionWarnings(t.Context(), usesFileSystem)
+		got, err := c.Admin.UnsafeSettings(t.Context())
 		if err != nil || len(got) != want {
-			t.Fatalf("got the warnings %q and error %v, want %d warnings", got, err, want)
+			t.Fatalf("got the problems %q and error %v, want %d problems", got, err, want)
 		}
 		return got
 	}
-	warnings(true, 0)
+	problems(0)
 	c.Run(t, "ceph", "config", "rm", "mon", "mon_osd_blocklist_default_expire")
 	c.Run(t, "ceph", "config", "set", "mds", "defer_client_eviction_on_laggy_osds", "true")
-	warnings(false, 1)
-	for _, w := range warnings(true, 2) {
-		fix := strings.Fields(strings.Split(w, "`")[1])
+	for _, problem := range problems(2) {
+		fix := strings.Fields(strings.Split(problem, "`")[1])
 		c.Run(t, fix[0], fix[1:]...)
 	}
-	warnings(true, 0)
+	problems(0)
 }
 
 func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
@@ -201,12 +204,17 @@ func testNodeRights(t *testing.T, c *cephtest.Cluster) {
 	for _, command := range []string{
 		"rbd info " + c.BlockPool.Name + "/own-2/data", "ceph auth ls", "ceph config-key dump", "ceph osd blocklist rm 127.0.0.1:0/1",
 		"ceph osd blocklist add 192.0.2.1:0/0", "ceph osd blocklist add 192.0.2.1:6800/1", "ceph osd blocklist range add 192.0.2.0/24",
+		"ceph osd blocklist range add 192.0.2.0:0/24", "ceph osd blocklist add 192.0.2.1:0/4294967296",
 		"ceph config-key rm " + records + "/x", "ceph config-key set " + records + "b/127.0.0.1:0/1",
 	} {
 		words := strings.Fields(command)
 		if _, err := cephtest.Run(t, access.Client, words[0], words[1:]...); err == nil || !strings.Contains(err.Error(), "denied") && !strings.Contains(err.Error(), "not permitted") {
 			t.Errorf("%s: got %v, want it denied", command, err)
 		}
+	}
+	for _, nonce := range []string{"1000", "999999999", "3999999999", "4294966999"} {
+		_, err = cephtest.Run(t, access.Client, "ceph", "osd", "blocklist", "add", "192.0.2.1:0/"+nonce)
+		must(t, err)
 	}
 	blocks := lastingBlocks(t, c)
 	_, err = cephtest.Run(t, access.Client, "ceph", "config-key", "set", records+"/127.0.0.1:0/0")
@@ -300,9 +308,85 @@ func testShortEntry(t *testing.T, c *cephtest.Cluster) {
 	wantEvicted(false)
 	c.Run(t, "ceph", "osd", "blocklist", "add", address, "3600")
 	wantEvicted(true)
+	end := blocklist(t, c)[address]
+	for range 2 { // The second call finds the rights withdrawn.
+		err := c.BlockPool.Revoke(ctx, a.Volume, a.Is)
+		if !errors.Is(err, ceph.ErrShortBlock) || !strings.Contains(err.Error(), "ceph osd blocklist rm "+address) {
+			t.Errorf("got %v, want an error with the next step", err)
+		}
+	}
+	if got := blocklist(t, c)[address]; got != end {
+		t.Errorf("got an entry until %q, want the one until %s to stay", got, end)
+	}
+	wantEvicted(false)
+
+	// A day later, the client has no tickets anymore.
+	revokeAt := func(at time.Time) {
+		c.Run(t, "ceph", "auth", "caps", "client.tripod."+a.String(), "mon", "allow r", "osd", fmt.Sprint("allow r namespace=tripod-revoked-", at.Unix()))
+	}
+	revokeAt(time.Now().Add(-24 * time.Hour))
+	must(t, c.BlockPool.Revoke(ctx, a.Volume, a.Is))
+	revokeAt(time.Now())
+
+	c.Run(t, "ceph", "osd", "blocklist", "rm", address) // This stands for the end of the entry.
 	must(t, c.BlockPool.Revoke(ctx, a.Volume, a.Is))
 	wantLastingBlocks(t, c, blocks+1)
-	wantEvicted(false)
+}
+
+func testEvictedSharedClient(t *testing.T, c *cephtest.Cluster) {
+	ctx, fs := t.Context(), c.FileSystem
+	must(t, fs.Create(ctx, "evicted-shared", mib, nil))
+	for _, entry := range []struct {
+		address, seconds string
+		wantRevoked      bool
+	}{
+		{address: "127.0.0.1:0/6", seconds: "2592000"},
+		{address: "127.0.0.1:0/7", seconds: "150000", wantRevoked: true},
+	} {
+		a := attachment("evicted-shared", "a")
+		access, err := fs.Grant(ctx, a)
+		must(t, err)
+		must(t, access.Register(ctx, a, entry.address))
+		c.Run(t, "ceph", "osd", "blocklist", "add", entry.address, entry.seconds)
+		_, err = c.Admin.RenewBlocks(ctx)
+		must(t, err)
+		if got, err := c.Admin.Attachments(ctx); err != nil || got[a] != entry.wantRevoked {
+			t.Errorf("an entry for %s s: got revoked=%t and error %v, want %t", entry.seconds, got[a], err, entry.wantRevoked)
+		}
+		must(t, fs.Revoke(ctx, a.Volume, a.Is))
+	}
+}
+
+// testAddressesArePrivate reads what Ceph shows to a node, while two volumes of another node are in use.
+func testAddressesArePrivate(t *testing.T, c *cephtest.Cluster) {
+	ctx := t.Context()
+	var users []ceph.Client
+	for i, v := range []ceph.Volumes{c.BlockPool, c.FileSystem} {
+		own, foreign := attachment(fmt.Sprint("reader-", i), "a"), attachment(fmt.Sprint("private-", i), "b")
+		must(t, errors.Join(v.Create(ctx, own.Volume, mib, nil), v.Create(ctx, foreign.Volume, mib, nil)))
+		must(t, attach(t, v, foreign).write("text"))
+		must(t, v.CreateSnapshot(ctx, ceph.Snapshot{Volume: foreign.Volume, Name: "s"}))
+		access, err := v.Grant(ctx, own)
+		must(t, err)
+		users = append(users, access.Client)
+	}
+	addresses := regexp.MustCompile(`:0/\d+`).FindAllString(c.Run(t, "ceph", "config-key", "dump", "tripod/clients/private-"), -1)
+	if len(addresses) != 2 {
+		t.Fatalf("got the addresses %q, want two", addresses)
+	}
+	image, monitors := c.BlockPool.Name+"/private-0/data", []string{"ceph report", "ceph log last 10000 debug *", "ceph config-key dump"}
+	for i, commands := range [][]string{
+		{"rbd status " + image, "rbd lock ls " + image},
+		{"ceph tell mds." + c.FileSystem.Name + ":0 session ls"},
+	} {
+		for _, command := range slices.Concat(monitors, commands) {
+			words := strings.Fields(command)
+			out, _ := cephtest.Run(t, users[i], words[0], words[1:]...) // Ceph denies some of them.
+			if slices.ContainsFunc(addresses, func(address string) bool { return strings.Contains(out, address) }) {
+				t.Errorf("%s shows one of the addresses %q to %s, want none", command, addresses, users[i].User)
+			}
+		}
+	}
 }
 
 func testStaleLock(t *testing.T, c *cephtest.Cluster) {

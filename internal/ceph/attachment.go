@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
 
 const userPrefix = "tripod."
@@ -52,28 +54,49 @@ func (a Attachment) IsNot(other Attachment) bool { return a != other }
 
 // A revoked user keeps these capabilities, which give it no data. Its client can still renew its tickets, and so learns from
 // an OSD that it is on the blocklist. Nothing else ends the pending requests of the kernel's RBD client.
+//
+// The namespace is empty. Its name ends with the time of the revocation, in seconds since 1970.
 const (
 	revokedMonitorCaps = "allow r"
-	revokedOSDCaps     = "allow r namespace=tripod-revoked"
+	revokedOSDCaps     = "allow r namespace=tripod-revoked-"
 )
+
+// rights is what the capabilities of an attachment's user say.
+type rights struct {
+	revoked bool
+	// revokedAt is long ago for a user that Tripod 0.2.0 has revoked.
+	revokedAt time.Time
+	// toFileSystem is false for a revoked user.
+	toFileSystem bool
+}
+
+func (c Client) attachmentRights(ctx context.Context) (map[Attachment]rights, error) {
+	users, err := c.users(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := map[Attachment]rights{}
+	for _, user := range users {
+		name, ours := strings.CutPrefix(user.Entity, "client."+userPrefix)
+		a := parseAttachment(name)
+		if !ours || a.check() != nil {
+			continue
+		}
+		seconds, _ := strconv.ParseInt(strings.TrimPrefix(user.Caps.OSD, revokedOSDCaps), 10, 64) // It is 0 for other capabilities.
+		all[a] = rights{revoked: user.Caps.Mon == revokedMonitorCaps, revokedAt: time.Unix(seconds, 0), toFileSystem: user.Caps.MDS != ""}
+	}
+	return all, nil
+}
 
 // Attachments returns all attachments that have not been released, and for each whether it is revoked.
 func (c Client) Attachments(ctx context.Context) (revoked map[Attachment]bool, _ error) {
-	list, err := query[struct {
-		Users []struct {
-			Entity string
-			Caps   struct{ Mon string }
-		} `json:"auth_dump"`
-	}](ctx, c, "ceph", "auth", "ls")
+	all, err := c.attachmentRights(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("list the Ceph users: %w", err)
+		return nil, err
 	}
 	revoked = map[Attachment]bool{}
-	for _, user := range list.Users {
-		name, ours := strings.CutPrefix(user.Entity, "client."+userPrefix)
-		if a := parseAttachment(name); ours && a.check() == nil {
-			revoked[a] = user.Caps.Mon == revokedMonitorCaps
-		}
+	for a, r := range all {
+		revoked[a] = r.revoked
 	}
 	return revoked, nil
 }
@@ -94,25 +117,46 @@ func (c Client) checkUnused(ctx context.Context, volume string) error {
 	return err
 }
 
-// withdrawRights takes the rights from a volume's matching attachments, and returns those attachments. It calls match only
-// after it has listed them.
-func (c Client) withdrawRights(ctx context.Context, volume string, match func(Attachment) bool) (matching []Attachment, _ error) {
+// revoke ends the access of a volume's matching attachments, and returns the addresses of their clients. It calls match only
+// after it has listed the attachments.
+func (c Client) revoke(ctx context.Context, volume string, match func(Attachment) bool) (blocked []string, _ error) {
 	if err := checkName("volume", volume); err != nil {
 		return nil, err
 	}
-	all, err := c.Attachments(ctx)
-	for a, revoked := range all {
+	all, err := c.attachmentRights(ctx)
+	if err != nil {
+		return nil, err
+	}
+	revokedAt := map[Attachment]time.Time{}
+	for a, r := range all {
 		if a.Volume != volume || !match(a) {
 			continue
 		}
-		if matching = append(matching, a); revoked {
+		if r.revoked {
+			revokedAt[a] = r.revokedAt
 			continue
 		}
-		if err := except(syscall.ENOENT, c.ceph(ctx, "auth", "caps", "client."+a.user(), "mon", revokedMonitorCaps, "osd", revokedOSDCaps)); err != nil {
-			return nil, fmt.Errorf("revoke the Ceph user %s: %w", a.user(), err)
+		revokedAt[a] = time.Now()
+		if err := c.withdrawRights(ctx, a); err != nil {
+			return nil, err
 		}
 	}
-	return matching, err
+	clients, err := c.block(ctx, volume, slices.Collect(maps.Keys(revokedAt)))
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range clients {
+		blocked = append(blocked, r.address)
+	}
+	return blocked, c.checkBlocksOutlastTickets(ctx, clients, revokedAt)
+}
+
+func (c Client) withdrawRights(ctx context.Context, a Attachment) error {
+	osdCaps := revokedOSDCaps + strconv.FormatInt(time.Now().Unix(), 10)
+	if err := except(syscall.ENOENT, c.ceph(ctx, "auth", "caps", "client."+a.user(), "mon", revokedMonitorCaps, "osd", osdCaps)); err != nil {
+		return fmt.Errorf("revoke the Ceph user %s: %w", a.user(), err)
+	}
+	return nil
 }
 
 // createUser creates the user of an attachment unless it exists. monitor has its capabilities at the monitors, and caps
@@ -120,23 +164,4 @@ func (c Client) withdrawRights(ctx context.Context, volume string, match func(At
 func (c Client) createUser(ctx context.Context, a Attachment, monitor string, caps ...string) (Client, error) {
 	monitor += fmt.Sprintf(`, allow command "config-key set" with key prefix %q`, a.recordPrefix())
 	return c.ensureUser(ctx, a.user(), append([]string{"mon", monitor}, caps...)...)
-}
-
-// ensureUser creates a user unless it exists. caps alternates between a daemon type and the capabilities there.
-func (c Client) ensureUser(ctx context.Context, name string, caps ...string) (Client, error) {
-	users, err := query[[]struct{ Key Key }](ctx, c, "ceph", append([]string{"auth", "get-or-create", "client." + name}, caps...)...)
-	if err != nil {
-		return Client{}, fmt.Errorf("create the Ceph user %s: %w", name, err)
-	}
-	if len(users) != 1 {
-		return Client{}, fmt.Errorf("create the Ceph user %s: Ceph returned %d keys", name, len(users))
-	}
-	return Client{Monitors: c.Monitors, User: name, Key: users[0].Key, CallTimeout: c.CallTimeout}, nil
-}
-
-func (c Client) deleteUser(ctx context.Context, a Attachment) error {
-	if err := except(syscall.ENOENT, c.ceph(ctx, "auth", "rm", "client."+a.user())); err != nil {
-		return fmt.Errorf("delete the Ceph user %s: %w", a.user(), err)
-	}
-	return nil
 }

@@ -7,9 +7,15 @@ import (
 	"syscall"
 )
 
-// blockMonitorCaps are those of Ceph's profile rbd, except that the user can block neither a daemon nor a whole host. A
-// client must block the holder of its image's lock before it can break that lock.
-const blockMonitorCaps = `profile simple-rados-client, allow command "osd blocklist" with blocklistop=add addr regex "^[^/]+:0/[1-9][0-9]*$"`
+// blockMonitorCaps are those of Ceph's profile rbd, except that the user can block only a single client. A client must block
+// the holder of its image's lock before it can break that lock.
+const blockMonitorCaps = `profile simple-rados-client, allow command "osd blocklist" with blocklistop=add addr regex "^[^/]+:0/(` +
+	clientNoncePattern + `)$"`
+
+// clientNoncePattern matches 1000 to 4294966999, which includes all but 3 in 10 million random nonces. Ceph takes the nonce 0
+// for a whole host, and one up to 128 for the prefix length of a range. It cuts a larger number down to 32 bits.
+const clientNoncePattern = `[1-9][0-9]{3,8}|[1-3][0-9]{9}|4[01][0-9]{8}|42[0-8][0-9]{7}|429[0-3][0-9]{6}|4294[0-8][0-9]{5}|` +
+	`42949[0-5][0-9]{4}|429496[0-6][0-9]{3}`
 
 // Grant implements Volumes.
 func (p BlockPool) Grant(ctx context.Context, a Attachment) (Access, error) {
@@ -26,11 +32,7 @@ func (p BlockPool) Grant(ctx context.Context, a Attachment) (Access, error) {
 // Revoke implements Volumes. It also removes the clients' exclusive lock. The next client would otherwise wait for the old
 // one's watch to expire.
 func (p BlockPool) Revoke(ctx context.Context, volume string, match func(Attachment) bool) error {
-	revoked, err := p.Client.withdrawRights(ctx, volume, match)
-	if err != nil {
-		return err
-	}
-	blocked, err := p.Client.block(ctx, volume, revoked)
+	blocked, err := p.Client.revoke(ctx, volume, match)
 	if err != nil || len(blocked) == 0 {
 		return err
 	}

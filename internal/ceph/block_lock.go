@@ -15,7 +15,7 @@ type imageLock struct{ ID, Locker, Address string }
 // is down for half a minute, so the command runs as a user that cannot change the blocklist. It runs with all rights only
 // if the holder is no attachment's client, such as a client from before a reboot.
 func (p BlockPool) rbdWithLock(ctx context.Context, volume, image string, args ...string) error {
-	user, err := p.Client.ensureUser(ctx, "tripod-rbd."+p.Name, "mon", "allow r", "osd", fmt.Sprintf("profile rbd pool=%q", p.Name))
+	user, err := p.Client.ensureUser(ctx, lockUserPrefix+p.Name, "mon", "allow r", "osd", fmt.Sprintf("profile rbd pool=%q", p.Name))
 	if err != nil {
 		return err
 	}

@@ -120,13 +120,16 @@ func lastsFor(end string, duration time.Duration) bool {
 	return err == nil && time.Until(at) > duration
 }
 
-// block puts the recorded clients of some attachments of a volume on the blocklist, and returns their addresses.
-func (c Client) block(ctx context.Context, volume string, attachments []Attachment) (blocked []string, _ error) {
+// block puts the recorded clients of some attachments of a volume on the blocklist, and returns those that are not released.
+func (c Client) block(ctx context.Context, volume string, attachments []Attachment) (blocked []clientRecord, _ error) {
 	return c.blockExcept(ctx, volume, attachments, nil)
 }
 
 // RenewBlocks puts the clients of revoked attachments on the blocklist again if they are missing from it. Ceph never changes
 // the end of an entry, so one that Ceph added before the revocation, when it evicted the client, ends early.
+//
+// An evicted client of a FileSystem would then write its old cache beside the volume's other clients. It is therefore
+// revoked in time for its tickets to expire first.
 //
 // It returns the earliest end of a recorded client's entry, or the zero time. The caller must call it again then.
 func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {
@@ -143,11 +146,23 @@ func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {
 			next = end
 		}
 	}
-	all, err := c.Attachments(ctx)
-	if err == nil {
-		maps.DeleteFunc(all, func(_ Attachment, revoked bool) bool { return !revoked })
-		_, err = c.blockExcept(ctx, "", slices.Collect(maps.Keys(all)), slices.Collect(maps.Keys(ends)))
+	all, err := c.attachmentRights(ctx)
+	if err != nil {
+		return next, err
 	}
+	var revoked []Attachment
+	for _, r := range records {
+		end, isListed := ends[r.address]
+		switch user := all[r.Attachment]; {
+		case user.revoked:
+			revoked = append(revoked, r.Attachment)
+		case user.toFileSystem && isListed && !lastsFor(end, 2*ticketLifetime):
+			if err := c.withdrawRights(ctx, r.Attachment); err != nil {
+				return next, err
+			}
+		}
+	}
+	_, err = c.blockExcept(ctx, "", revoked, slices.Collect(maps.Keys(ends)))
 	return next, err
 }
 
@@ -160,7 +175,7 @@ func (c Client) blocklist(ctx context.Context) (map[string]string, error) {
 	return osdMap.Blocklist, nil
 }
 
-func (c Client) blockExcept(ctx context.Context, volume string, attachments []Attachment, listed []string) (blocked []string, _ error) {
+func (c Client) blockExcept(ctx context.Context, volume string, attachments []Attachment, listed []string) (blocked []clientRecord, _ error) {
 	if len(attachments) == 0 {
 		return nil, nil
 	}
@@ -175,39 +190,45 @@ func (c Client) blockExcept(ctx context.Context, volume string, attachments []At
 		if err := c.blockFor(ctx, r, blocklistDuration); err != nil {
 			return nil, err
 		}
-		blocked = append(blocked, r.address)
 	}
-	if err := c.replaceShortEntries(ctx, records); err != nil {
+	current, err := c.records(ctx, "")
+	if err != nil {
 		return nil, err
 	}
-	// If the node has released a client meanwhile, nothing else would end the new entry.
-	current, err := c.records(ctx, "")
 	for _, r := range records {
-		if err == nil && !slices.Contains(current, r) {
-			err = c.unblock(ctx, r, current, false)
+		if slices.Contains(current, r) {
+			blocked = append(blocked, r)
+			continue
+		}
+		// The node has released the client meanwhile, so nothing else would end the new entry.
+		if err := c.unblock(ctx, r, current, false); err != nil {
+			return nil, err
 		}
 	}
-	return blocked, err
+	return blocked, nil
 }
 
-// replaceShortEntries replaces the entries that Ceph has added first, if they end while the clients' tickets may be valid.
+// checkBlocksOutlastTickets returns an error if Ceph has added a client's entry first, and that entry ends while the client's
+// tickets may be valid.
 //
-// Ceph cannot lengthen an entry, so each is missing for a moment. That moment is now, before another node gets the volume,
-// instead of when the entry ends. A longer entry can end at no risk, because its client then has no rights anymore.
-func (c Client) replaceShortEntries(ctx context.Context, records []clientRecord) error {
+// Ceph cannot lengthen an entry, and a client could write between a removal and an addition. So the entry must run out, and
+// be renewed, before another node gets the volume.
+func (c Client) checkBlocksOutlastTickets(ctx context.Context, clients []clientRecord, revokedAt map[Attachment]time.Time) error {
+	if len(clients) == 0 {
+		return nil
+	}
 	ends, err := c.blocklist(ctx)
 	if err != nil {
 		return err
 	}
-	for _, r := range records {
-		if lastsFor(ends[r.address], ticketLifetime) {
-			continue
+	for _, r := range clients {
+		end, err := time.Parse(blocklistTimeLayout, ends[r.address])
+		if err != nil {
+			return fmt.Errorf("the entry of the client %s of %s on Ceph's blocklist has just ended: try again", r.address, r.Node)
 		}
-		if err := c.ceph(ctx, "osd", "blocklist", "rm", r.address); err != nil {
-			return fmt.Errorf("replace the entry of the client %s of %s on Ceph's blocklist: %w", r.address, r.Node, err)
-		}
-		if err := c.blockFor(ctx, r, blocklistDuration); err != nil {
-			return err
+		if end.Before(revokedAt[r.Attachment].Add(ticketLifetime)) {
+			return fmt.Errorf("the node %s %w until %s, so the volume %s waits until that entry can be renewed: "+
+				"if that node is switched off, run `ceph osd blocklist rm %s`", r.Node, ErrShortBlock, end.UTC().Format(time.RFC3339), r.Volume, r.address)
 		}
 	}
 	return nil

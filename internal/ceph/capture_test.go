@@ -3,7 +3,10 @@
 package ceph_test
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -86,4 +89,29 @@ func testCapture(t *testing.T, c *cephtest.Cluster, volumes ceph.Volumes, kind s
 		}
 		return nil
 	}, poll.Every(time.Second))
+}
+
+// Ceph 16 denies a user that is limited to a path the files in a deleted directory of a snapshot, unless its client has
+// cached them (Ceph's bug 66828). That must be an error that fails the backup, and must not affect a copy.
+func testCaptureOfDeletedDirectory(t *testing.T, c *cephtest.Cluster) {
+	ctx, volumes, s := t.Context(), c.FileSystem, ceph.Snapshot{Volume: "pruned", Name: "backup-pruned"}
+	must(t, volumes.Create(ctx, s.Volume, 16*mib, nil))
+	pod := attach(t, volumes, attachment(s.Volume, "node1")).(*fuseClient)
+	files := []string{"a/text", "a/b/text", "a/b/c/text"}
+	must(t, os.MkdirAll(pod.dir+"/a/b/c", 0o755))
+	for _, name := range files {
+		must(t, (&fuseClient{dir: filepath.Dir(pod.dir + "/" + name)}).write(name))
+	}
+	must(t, volumes.CreateSnapshot(ctx, s))
+	reader, _ := readCapture(t, volumes, s)
+	must(t, os.RemoveAll(pod.dir+"/a"))
+	must(t, volumes.Create(ctx, "pruned-copy", 16*mib, &s))
+	copied := attach(t, volumes, attachment("pruned-copy", "node1")).(*fuseClient)
+	for _, name := range files {
+		wantText(t, &fuseClient{dir: filepath.Dir(copied.dir + "/" + name)}, name)
+		got, err := (&fuseClient{dir: filepath.Dir(reader.(snapshotReader).snapshotDir + "/" + name)}).read()
+		if got != name && !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("%s: got %q and error %v, want its text or a denial", name, got, err)
+		}
+	}
 }

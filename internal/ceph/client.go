@@ -21,6 +21,8 @@ var (
 	ErrInUse = errors.New("is still in use")
 	// ErrCopying means that Ceph is still filling a volume from a snapshot. The caller should try again later.
 	ErrCopying = errors.New("is still being copied")
+	// ErrShortBlock means that a revoked client is on the blocklist, but could write again when that entry ends.
+	ErrShortBlock = errors.New("is on Ceph's blocklist only")
 )
 
 // Key is a cephx secret. It is hidden when it is printed, logged or encoded.

@@ -5,7 +5,8 @@
 // # Layout
 //
 // A volume of a BlockPool is the image POOL/VOLUME/data, alone in its RADOS namespace. A volume of a FileSystem is a
-// subvolume in the group "tripod", with a RADOS namespace of its own. A copy has a temporary name until it is complete.
+// subvolume in the group "tripod", with a RADOS namespace of its own. A copy has a temporary name until it is complete,
+// and the addresses of the clients that fill it are recorded below tripod/copies.
 // Volume names must be unique in the Ceph cluster. The monitors' config-key store has a
 // record of each volume, snapshot and capture for a backup below tripod/volumes, tripod/snapshots and tripod/captures.
 //
@@ -16,6 +17,7 @@
 //
 // The user of a block volume can add a single client to the blocklist, so that it can break a dead client's lock. Any node
 // can also record a foreign client, which Revoke then blocks. Both need that client's random nonce, which a node cannot list.
+// Only the addresses of the active manager's clients are public.
 //
 // # One writer
 //
@@ -27,7 +29,7 @@
 //  2. The node connects its client, and calls Register before that client writes. Register records the address, and then
 //     authenticates again.
 //  3. Revoke takes the user's rights, and then puts the recorded addresses on the blocklist. So either Register fails, or Revoke
-//     sees the address.
+//     sees the address. An entry is never removed while its client may run.
 //  4. The node discards its unwritten data and disconnects. It must kill ceph-fuse, which can hang instead of failing. Only
 //     then does Release end the entries on the blocklist, and delete the user. It keeps each address below tripod/released for
 //     an hour, so that FinishReleases can end an entry that a concurrent Revoke adds.

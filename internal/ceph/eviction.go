@@ -10,7 +10,7 @@ import (
 )
 
 // evictionDuration is how long a client that Ceph evicts should stay blocked. Ceph's default of an hour would let a frozen
-// host write again before RenewBlocks can replace the entry.
+// host write again, because the entry would end before its tickets do.
 const evictionDuration = 30 * 24 * time.Hour
 
 const evictionDurationOption = "mon_osd_blocklist_default_expire"
@@ -25,31 +25,28 @@ var (
 	evictAtOnce       = []string{"config", "set", "mds", deferEvictionOption, "false"}
 )
 
-// EvictionWarnings describes the cluster's settings that put volumes at risk when a client fails, each with its fix. It
-// sees only Ceph's configuration database, not the daemons' configuration files.
-func (c Client) EvictionWarnings(ctx context.Context, usesFileSystem bool) (warnings []string, _ error) {
+// UnsafeSettings describes the cluster's settings that put the volumes of a file system at risk when a client fails, each
+// with its fix. It sees only Ceph's configuration database, not the daemons' configuration files.
+func (c Client) UnsafeSettings(ctx context.Context) (problems []string, _ error) {
 	out, err := c.run(ctx, "ceph", "config", "get", "mon", evictionDurationOption)
-	var seconds float64
-	if err == nil {
-		seconds, err = strconv.ParseFloat(strings.TrimSpace(out), 64)
+	if err != nil {
+		return nil, fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
 	}
+	seconds, err := strconv.ParseFloat(strings.TrimSpace(out), 64)
 	if err != nil {
 		return nil, fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
 	}
 	if seconds < evictionDuration.Seconds() {
-		warnings = append(warnings, fmt.Sprintf("Ceph blocks an evicted client for only %.0f minutes, so a frozen host could write again if the control plane is down at that time. Run `ceph %s`.",
-			seconds/60, strings.Join(lengthenEvictions, " ")))
-	}
-	if !usesFileSystem {
-		return warnings, nil
+		problems = append(problems, fmt.Sprintf("Ceph blocks an evicted client for only %.0f minutes, so a frozen host could overwrite "+
+			"newer data in a shared volume: run `ceph %s`", seconds/60, strings.Join(lengthenEvictions, " ")))
 	}
 	out, err = c.run(ctx, "ceph", "config", "get", "mds", deferEvictionOption)
-	if err = except(syscall.ENOENT, err); err != nil {
-		return warnings, fmt.Errorf("read Ceph's option %s: %w", deferEvictionOption, err)
+	if err := except(syscall.ENOENT, err); err != nil {
+		return nil, fmt.Errorf("read Ceph's option %s: %w", deferEvictionOption, err)
 	}
 	if strings.TrimSpace(out) == "true" {
-		warnings = append(warnings, fmt.Sprintf("Ceph evicts no client while an OSD counts as laggy, so one unresponsive client can block the shared volumes indefinitely. Run `ceph %s`.",
-			strings.Join(evictAtOnce, " ")))
+		problems = append(problems, fmt.Sprintf("Ceph evicts no client while an OSD counts as laggy, so one unresponsive client can block "+
+			"the shared volumes indefinitely: run `ceph %s`", strings.Join(evictAtOnce, " ")))
 	}
-	return warnings, nil
+	return problems, nil
 }

@@ -3,30 +3,17 @@ package ceph
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 )
 
-// fakeCeph replaces the program ceph with the branches of a shell's case statement on its arguments.
-func fakeCeph(t *testing.T, branches string) (calls func() string) {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "ceph")
-	script := "#!/bin/sh\necho \"$*\" >>\"$0.calls\"\ncase \"$*\" in\n" + branches + "\nesac\n"
-	if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PATH", filepath.Dir(path))
-	return func() string {
-		data, _ := os.ReadFile(path + ".calls") // It is missing before the first call.
-		return string(data)
-	}
-}
-
 func TestApplySettings_ChangesNoExistingValue(t *testing.T) {
-	calls := fakeCeph(t, `
+	calls := fakeprogram.Install(t, "ceph", `
 *"config-key dump"*) echo '{}';;
 *"config dump"*) echo '[{"section": "osd.0", "name": "osd_memory_target", "value": "6442450944"},
   {"section": "global", "name": "mon_memory_target", "value": "4294967296"}]';;`)
@@ -39,7 +26,7 @@ func TestApplySettings_ChangesNoExistingValue(t *testing.T) {
 }
 
 func TestCreate_NeverRemovesASubvolumeWithTheVolumesName(t *testing.T) {
-	calls := fakeCeph(t, `
+	calls := fakeprogram.Install(t, "ceph", `
 *"subvolume info"*) exit 11;;
 *"clone status"*) echo '{"status": {"state": "failed"}}';;`)
 	err := FileSystem{Name: "fs"}.Create(t.Context(), "v", 1, &Snapshot{Volume: "source", Name: "s"})
@@ -49,8 +36,9 @@ func TestCreate_NeverRemovesASubvolumeWithTheVolumesName(t *testing.T) {
 }
 
 func TestCreate_RemovesTheCopyThatHasLostToAnother(t *testing.T) {
-	calls := fakeCeph(t, `
+	calls := fakeprogram.Install(t, "ceph", `
 *"subvolume info"*) echo '{"state": "complete", "bytes_quota": 1}';;
+*"config-key dump"*) echo '{}';;
 *"subvolume ls"*) echo '[{"name": "v"}, {"name": "v.partial-a"}, {"name": "w.partial-b"}]';;`)
 	if err := (FileSystem{Name: "fs"}).Create(t.Context(), "v", 1, &Snapshot{}); err != nil {
 		t.Fatal(err)
@@ -61,7 +49,7 @@ func TestCreate_RemovesTheCopyThatHasLostToAnother(t *testing.T) {
 }
 
 func TestCopySnapshot_WaitsForOtherCopies(t *testing.T) {
-	calls := fakeCeph(t, "*) exit 5;;")
+	calls := fakeprogram.Install(t, "ceph", "*) exit 5;;")
 	fs, from := FileSystem{Name: "fs"}, Snapshot{Volume: "source", Name: "s"}
 	if err := fs.copySnapshot(t.Context(), from, "failed", 1); err == nil {
 		t.Fatal("got no error from a failing program")
@@ -78,5 +66,17 @@ func TestCopySnapshot_WaitsForOtherCopies(t *testing.T) {
 	defer cancel()
 	if err := fs.copySnapshot(ctx, from, "waiting", 1); !errors.Is(err, context.DeadlineExceeded) || calls() != before {
 		t.Errorf("got the error %v after these calls, want a wait without a further call:\n%s", err, calls())
+	}
+}
+
+func TestCreateSnapshot_KeepsAnImageMountable(t *testing.T) {
+	snapshots := strings.Join(slices.Repeat([]string{`{"name": "other"}`}, maxImageSnapshots), ",")
+	calls := fakeprogram.Install(t, "rbd", fmt.Sprintf(`
+*"namespace ls"*) echo '[{"name": "v"}]';;
+*"snap ls"*) echo '[%s]';;
+*" ls "*) echo '["data"]';;`, snapshots))
+	err := BlockPool{Name: "pool"}.CreateSnapshot(t.Context(), Snapshot{Volume: "v", Name: "s"})
+	if err == nil || !strings.Contains(err.Error(), "has 490 snapshots") || strings.Contains(calls(), "snap create") {
+		t.Errorf("got the error %v after these calls, want a refusal:\n%s", err, calls())
 	}
 }

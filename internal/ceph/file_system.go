@@ -82,7 +82,7 @@ func (f FileSystem) createIfMissing(ctx context.Context, volume string, size int
 	case errors.Is(err, ErrCopying):
 		return f.checkClone(ctx, volume)
 	case err == nil && from != nil: // A deposed leader may have finished its copy before this one's.
-		return f.removePartialSubvolumes(ctx, volume)
+		return f.removeUnfinishedCopiesOf(ctx, volume)
 	case !errors.Is(err, ErrNotFound):
 		return err
 	}
@@ -127,14 +127,14 @@ func (f FileSystem) Delete(ctx context.Context, volume string) error {
 	_, err := f.subvolume(ctx, volume)
 	switch {
 	case errors.Is(err, ErrNotFound):
-		return f.removePartialSubvolumes(ctx, volume)
+		return f.removeUnfinishedCopiesOf(ctx, volume)
 	case errors.Is(err, ErrCopying): // Ceph refuses to cancel a copy that has ended.
 		err = except(syscall.EINVAL, f.Client.ceph(ctx, f.command("clone cancel", volume)...))
 	case err == nil:
 		if err := f.Client.checkUnused(ctx, volume); err != nil {
 			return err
 		}
-		if err := f.removePartialSubvolumes(ctx, volume); err != nil {
+		if err := f.removeUnfinishedCopiesOf(ctx, volume); err != nil {
 			return err
 		}
 		if err := checkDeletion(ctx); err != nil {
@@ -222,9 +222,6 @@ func (f FileSystem) GrantAt(ctx context.Context, a Attachment, at Location) (Acc
 
 // Revoke implements Volumes. The metadata servers drop a session as soon as its client is on the blocklist.
 func (f FileSystem) Revoke(ctx context.Context, volume string, match func(Attachment) bool) error {
-	revoked, err := f.Client.withdrawRights(ctx, volume, match)
-	if err == nil {
-		_, err = f.Client.block(ctx, volume, revoked)
-	}
+	_, err := f.Client.revoke(ctx, volume, match)
 	return err
 }

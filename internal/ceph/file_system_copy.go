@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
@@ -27,11 +28,9 @@ var copyOptions = []string{ACLOption, "--client-permissions=false", "--log-file=
 // maxConcurrentCopies limits the leader's memory. Each copy is a CephFS client, with a cache of up to 200 MiB.
 const maxConcurrentCopies = 4
 
-var runningCopies = make(chan struct{}, maxConcurrentCopies)
+const copyCleanupTimeout = 10 * time.Second
 
-// partialSubvolumePrefix begins the names of a volume's unfinished copies. Each attempt has its own subvolume, which gets
-// the volume's name when it is complete. No volume has a dot in its name.
-func partialSubvolumePrefix(volume string) string { return volume + "." + partialPrefix }
+var runningCopies = make(chan struct{}, maxConcurrentCopies)
 
 // copySnapshot creates a volume with the contents of a snapshot, and at least that snapshot's quota.
 func (f FileSystem) copySnapshot(ctx context.Context, from Snapshot, volume string, size int64) error {
@@ -44,11 +43,24 @@ func (f FileSystem) copySnapshot(ctx context.Context, from Snapshot, volume stri
 	case <-ctx.Done():
 		return fmt.Errorf("wait for other copies: %w", ctx.Err())
 	}
-	if err := f.removePartialSubvolumes(ctx, volume); err != nil {
+	if err := f.removeUnfinishedCopiesOf(ctx, volume); err != nil {
 		return err
 	}
-	// The quota comes last, because the source may have exceeded its own.
 	partial := partialSubvolumePrefix(volume) + strings.ToLower(rand.Text())
+	copiesInProgress.Store(partial, true)
+	defer copiesInProgress.Delete(partial)
+	err := f.fillAndRename(ctx, from, partial, volume, size)
+	if err == nil {
+		return nil
+	}
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), copyCleanupTimeout)
+	defer cancel()
+	_ = f.endCopySessions(cleanup, func(name string) bool { return name == partial }) // RemoveAbandonedCopies tries again.
+	return err
+}
+
+// fillAndRename sets the quota last, because the source may have exceeded its own.
+func (f FileSystem) fillAndRename(ctx context.Context, from Snapshot, partial, volume string, size int64) error {
 	if err := f.createSubvolume(ctx, partial); err != nil {
 		return err
 	}
@@ -57,11 +69,11 @@ func (f FileSystem) copySnapshot(ctx context.Context, from Snapshot, volume stri
 		return err
 	}
 	group := path.Dir(path.Dir(target.Path)) // The path has the form GROUP/SUBVOLUME/UUID.
-	user, err := f.copyUser(ctx, group)
+	user, err := f.copyUser(ctx)
 	if err != nil {
 		return err
 	}
-	out, err := f.runCopyScript(ctx, user, "copy", group, from, path.Join(partial, path.Base(target.Path)))
+	out, err := f.runCopyScript(ctx, user, "copy", group, from, partial, path.Base(target.Path))
 	if err != nil {
 		return err
 	}
@@ -75,19 +87,23 @@ func (f FileSystem) copySnapshot(ctx context.Context, from Snapshot, volume stri
 	if err := f.Client.ceph(ctx, f.command("subvolume resize", partial, strconv.FormatInt(max(size, source.Quota), 10))...); err != nil {
 		return err
 	}
-	_, err = f.runCopyScript(ctx, user, "publish", group, from, strconv.FormatUint(source.SnapshotID, 10), partial, volume)
+	_, err = f.runCopyScript(ctx, user, "publish", group, from, partial, strconv.FormatUint(source.SnapshotID, 10), volume)
 	return err
 }
 
 // copyUser returns the user that all copies share. The peers' own user needs no rights in the file system.
-func (f FileSystem) copyUser(ctx context.Context, group string) (Client, error) {
-	return f.Client.ensureUser(ctx, "tripod-copy."+f.Name, "mon", "allow r fsname="+f.Name,
-		"mds", fmt.Sprintf("allow rw fsname=%s path=%q", f.Name, group), "osd", "allow rw tag cephfs data="+f.Name)
+//
+// It is not limited to a path, because Ceph 16 then denies it the files of a snapshot whose directory has been deleted.
+func (f FileSystem) copyUser(ctx context.Context) (Client, error) {
+	monitor := fmt.Sprintf(`allow r fsname=%s, allow command "config-key set" with key prefix %[2]q, `+
+		`allow command "config-key rm" with key prefix %[2]q`, f.Name, copyClientPrefix)
+	return f.Client.ensureUser(ctx, copyUserPrefix+f.Name,
+		"mon", monitor, "mds", "allow rw fsname="+f.Name, "osd", "allow rw tag cephfs data="+f.Name)
 }
 
 func (f FileSystem) runCopyScript(ctx context.Context, user Client, step, group string, from Snapshot, args ...string) (string, error) {
 	python := hosttool.Tool{Name: "python3", Package: "ceph-common", Input: string(user.Key)}
-	start := []string{"-I", "-c", copyScript, step, group, from.Volume, from.Name}
+	start := []string{"-I", "-c", copyScript, step, copyClientPrefix, group, from.Volume, from.Name}
 	out, err := python.Run(ctx, slices.Concat(start, args, user.Options(), copyOptions, []string{"--client-fs=" + f.Name})...)
 	if failedWith(err, syscall.ENOENT) {
 		return "", snapshotNotFound(from)
@@ -96,22 +112,6 @@ func (f FileSystem) runCopyScript(ctx context.Context, user Client, step, group 
 		return "", fmt.Errorf("copy the snapshot %s: %w", from, err)
 	}
 	return out, nil
-}
-
-func (f FileSystem) removePartialSubvolumes(ctx context.Context, volume string) error {
-	all, err := query[[]struct{ Name string }](ctx, f.Client, "ceph", "fs", "subvolume", "ls", f.Name, "--group_name="+subvolumeGroup)
-	if err := except(syscall.ENOENT, err); err != nil { // The group is created with the first volume.
-		return fmt.Errorf("look for unfinished copies of the volume %s: %w", volume, err)
-	}
-	for _, s := range all {
-		if !strings.HasPrefix(s.Name, partialSubvolumePrefix(volume)) {
-			continue
-		}
-		if err := f.Client.ceph(ctx, f.command("subvolume rm", s.Name, "--force")...); err != nil {
-			return fmt.Errorf("remove an unfinished copy of the volume %s: %w", volume, err)
-		}
-	}
-	return nil
 }
 
 // checkClone returns the error for an incomplete clone of Ceph's manager, with which Tripod 0.2.0 made its copies.

@@ -1,17 +1,19 @@
 # Copies a snapshot of a CephFS subvolume. It calls libcephfs directly, because Ceph's Python module rounds times to
 # seconds, and fails on some names that are not UTF-8. The key is on the standard input.
 #
-#   copy GROUP SOURCE SNAPSHOT DIRECTORY OPTION...
-#       fills an empty directory, and prints the snapshot's ID and quota
-#   publish GROUP SOURCE SNAPSHOT ID PARTIAL VOLUME OPTION...
+#   copy KEYS GROUP SOURCE SNAPSHOT PARTIAL DIRECTORY OPTION...
+#       fills an empty directory of a subvolume, and prints the snapshot's ID and quota
+#   publish KEYS GROUP SOURCE SNAPSHOT PARTIAL ID VOLUME OPTION...
 #       renames a subvolume, unless the snapshot has lost that ID
 #
-# GROUP is the directory of the subvolumes. The exit code is ENOENT only if the snapshot does not exist.
+# GROUP is the directory of the subvolumes. The client's address is recorded below the prefix KEYS in the config-key store
+# while it has a session. The exit code is ENOENT only if the snapshot does not exist.
 import contextlib, ctypes, errno, json, os, re, stat, sys
 from ctypes import byref, c_char_p, c_int64, c_size_t, c_uint16, c_uint32, c_uint64, c_void_p, create_string_buffer
 
 lib = ctypes.CDLL("libcephfs.so.2")
-lib.ceph_mount_perms.restype = c_void_p
+lib.ceph_mount_perms.restype = lib.ceph_get_mount_context.restype = c_void_p
+librados = ctypes.CDLL("librados.so.2")
 
 # These are from cephfs/libcephfs.h and cephfs/ceph_ll_client.h.
 BASIC_STATS, NO_FOLLOW = 0x7FF, 0x100
@@ -31,8 +33,24 @@ class SnapshotMissing(Exception):
     pass
 
 
+class Monitors:
+    def __init__(self, context):
+        self.handle = c_void_p()
+        self.check(librados.rados_create_with_context(byref(self.handle), context))
+        self.check(librados.rados_connect(self.handle))
+
+    @staticmethod
+    def check(result):
+        if result < 0:
+            raise OSError(-result, "record the client in the monitors: " + os.strerror(-result))
+
+    def change_key(self, verb, key):
+        command = (c_char_p * 1)(json.dumps({"prefix": "config-key " + verb, "key": key.decode()}).encode())
+        self.check(librados.rados_mon_command(self.handle, command, c_size_t(1), b"", c_size_t(0), None, None, None, None))
+
+
 class Mount:
-    def __init__(self, root, key, options):
+    def __init__(self, root, record_prefix, key, options):
         self.handle, self.buffer = c_void_p(), create_string_buffer(OBJECT_SIZE)
         user = next(o for o in options if o.startswith(b"--id="))[len(b"--id="):]
         if lib.ceph_create(byref(self.handle), user):
@@ -40,6 +58,12 @@ class Mount:
         argv = [b"copy"] + [o for o in options if not o.startswith((b"--id=", b"--conf=", b"--keyfile="))]
         self.call("conf_parse_argv", len(argv), (c_char_p * len(argv))(*argv))
         self.call("conf_set", b"key", key)
+        self.call("init")
+        address = c_char_p()
+        self.call("getaddrs", byref(address))
+        self.record = record_prefix + address.value
+        self.monitors = Monitors(c_void_p(lib.ceph_get_mount_context(self.handle)))
+        self.monitors.change_key("set", self.record)
         self.call("mount", root)
 
     def call(self, function, *args):
@@ -51,6 +75,7 @@ class Mount:
 
     def close(self):
         self.call("unmount")  # A metadata server would wait for a client that has not ended its session.
+        self.monitors.change_key("rm", self.record)
 
     def stat(self, path):
         status = Statx()
@@ -183,32 +208,38 @@ def quota(mount, path):
         return 0
 
 
-def copy(mount, source, snapshot, directory):
+def copy(mount, source, snapshot, partial, directory):
     base = source + b"/.snap/" + snapshot
     identity = snapshot_id(mount, base)
     root = base + b"/" + data_directory(mount.read_file(base + b"/.meta"))[3]
-    TreeCopy(mount).run(root, directory)
+    TreeCopy(mount).run(root, partial + b"/" + directory)
     mount.call("sync_fs")
     print(json.dumps({"snapshotID": identity, "quota": quota(mount, root)}))
 
 
-def publish(mount, source, snapshot, identity, partial, volume):
+def publish(mount, source, snapshot, partial, identity, volume):
     # Reading a deleted snapshot can return zeros. Unlike the client that has copied, this one has nothing in its cache.
     if snapshot_id(mount, source + b"/.snap/" + snapshot) != int(identity):
         raise SnapshotMissing()
     metadata = mount.read_file(partial + b"/.meta")
     match = data_directory(metadata)
+    # The manager keeps an empty list of each subvolume's users, and removes it only with a subvolume of that name.
+    group, name = os.path.split(partial)
+    with contextlib.suppress(FileNotFoundError):
+        mount.call("unlink", b"_%s:%s.meta" % (group, name))
     with mount.open(partial + b"/.meta", os.O_WRONLY | os.O_TRUNC) as file:
         mount.write(file, metadata[:match.start(2)] + volume + metadata[match.end(2):], 0)
         mount.call("fsync", file, 0)
-    mount.call("rename", partial, volume)  # It fails if the volume exists.
+    mount.call("rename", partial, group + b"/" + volume)  # It fails if the volume exists.
     mount.call("sync_fs")
 
 
-def main(step, group, *rest):
+def main(step, keys, group_path, source, snapshot, partial, *rest):
     options = [word for word in rest if word.startswith(b"--")]
-    with contextlib.closing(Mount(group, sys.stdin.buffer.read(), options)) as mount:
-        {b"copy": copy, b"publish": publish}[step](mount, *rest[:len(rest) - len(options)])
+    root, group = os.path.split(group_path)
+    with contextlib.closing(Mount(root, keys + partial + b"/", sys.stdin.buffer.read(), options)) as mount:
+        run = {b"copy": copy, b"publish": publish}[step]
+        run(mount, group + b"/" + source, snapshot, group + b"/" + partial, *rest[:len(rest) - len(options)])
 
 
 code = 0

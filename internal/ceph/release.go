@@ -48,7 +48,7 @@ func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) 
 	if err != nil {
 		return err
 	}
-	return c.deleteUser(ctx, a) // This is last, because Attachments lists the users.
+	return c.deleteUser(ctx, a.user()) // This is last, because Attachments lists the users.
 }
 
 // FinishReleases ends the lasting entries of released clients on the blocklist. A revocation leaves one if it overlaps a

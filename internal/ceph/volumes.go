@@ -27,6 +27,7 @@ type Volumes interface {
 	// before it passes the key on. Of two simultaneous callers, at least one thereby revokes the other.
 	Grant(context.Context, Attachment) (Access, error)
 	// Revoke ends the access of a volume's matching attachments. When it returns, their clients can no longer write.
+	// After ErrShortBlock, no other node may get a volume that has only one writer.
 	// It calls match only for attachments that existed before the first such call.
 	Revoke(ctx context.Context, volume string, match func(Attachment) bool) error
 

@@ -171,5 +171,9 @@ func (c connection) revokeVolume(ctx context.Context, node, pool, volume string)
 	if err != nil {
 		return err
 	}
-	return volumes.Revoke(ctx, volume, func(a ceph.Attachment) bool { return a.Node == node })
+	err = volumes.Revoke(ctx, volume, func(a ceph.Attachment) bool { return a.Node == node })
+	if errors.Is(err, ceph.ErrShortBlock) { // The next node's attach waits instead, so that its pod's Events show the reason.
+		return nil
+	}
+	return err
 }

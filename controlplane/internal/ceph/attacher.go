@@ -32,10 +32,11 @@ const (
 	refreshInterval     = 5 * time.Minute
 )
 
-// attacherTask has the name of a VolumeAttachment or a Node, or renews the blocklist. The zero value refreshes the connection.
+// attacherTask has the name of a VolumeAttachment or a Node, renews the blocklist, or removes abandoned copies. The zero
+// value refreshes the connection.
 type attacherTask struct {
-	attachment, node string
-	blocklist        bool
+	attachment, node  string
+	blocklist, copies bool
 }
 
 // attacher completes the driver's VolumeAttachments, and tells Ceph about the nodes that are out of service.
@@ -121,6 +122,7 @@ func (a attacher) runNext(term context.Context) bool {
 		a.queue.AddAfter(task, refreshInterval)
 		if err == nil && c.MonitorKey == "" {
 			a.queue.Add(attacherTask{blocklist: true})
+			a.queue.Add(attacherTask{copies: true})
 			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx)) // The status reports a Ceph cluster that does not answer.
 			a.cleanUp(term, c, "cannot adjust Ceph's settings", applySettings)
 			a.cleanUp(term, c, "cannot revoke the Ceph attachments of deleted nodes", a.revokeOrphans)
@@ -133,6 +135,8 @@ func (a attacher) runNext(term context.Context) bool {
 	case err != nil:
 	case task.blocklist:
 		err = a.renewBlocks(ctx, c)
+	case task.copies:
+		err = removeAbandonedCopies(ctx, c)
 	case task.node != "":
 		err = a.reportDead(ctx, c, task.node)
 	default:
@@ -164,6 +168,14 @@ func applySettings(ctx context.Context, c connection) error {
 		return nil
 	}
 	return c.client().ApplySettings(ctx)
+}
+
+// removeAbandonedCopies is a task of its own, because the session of a dead leader's copy delays a metadata server's failover.
+func removeAbandonedCopies(ctx context.Context, c connection) error {
+	if c.FileSystem == "" {
+		return nil
+	}
+	return c.fileSystem().RemoveAbandonedCopies(ctx)
 }
 
 // renewBlocks runs again when an entry ends. Ceph removes the entry a few seconds later, and only then accepts a new one.

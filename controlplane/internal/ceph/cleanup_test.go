@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -25,22 +23,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
-
-// fakeCephProgram replaces the program ceph with the branches of a shell case statement. The result returns all calls.
-func fakeCephProgram(t *testing.T, branches string) (calls func() string) {
-	path := filepath.Join(t.TempDir(), "ceph")
-	script := "#!/bin/sh\necho \"$*\" >>\"$0.calls\"\ncase \"$*\" in\n" + branches + "\nesac\n"
-	if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PATH", filepath.Dir(path))
-	return func() string {
-		data, _ := os.ReadFile(path + ".calls") // It is missing before the first call.
-		return string(data)
-	}
-}
 
 func newConnectedManager(t *testing.T, c connection) *Manager {
 	m := New(&feature.Peer{Log: slog.New(slog.DiscardHandler)}, secretstoretest.New(t))
@@ -53,7 +38,7 @@ func newConnectedManager(t *testing.T, c connection) *Manager {
 
 func TestRevokeOrphans_NeedsTwoRefreshesAndTheOwnership(t *testing.T) {
 	for cluster, want := range map[types.UID]int{"owner": 1, "former-owner": 0} {
-		calls := fakeCephProgram(t, `
+		calls := fakeprogram.Install(t, "ceph", `
 *"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod.v.one.gone"}, {"entity": "client.tripod.v.two.present"}]}';;
 *"dump tripod/owner"*) printf %s '{"tripod/owner": "{\"cluster\": \"owner\"}"}';;
 *"dump tripod/volumes/"*) printf %s '{"tripod/volumes/v": "{\"pool\": \"replicated\"}"}';;
@@ -73,7 +58,7 @@ func TestRevokeOrphans_NeedsTwoRefreshesAndTheOwnership(t *testing.T) {
 
 func TestRenewBlocks_ReplacesCephsEntryWhenItEnds(t *testing.T) {
 	// The entry has ended, and Ceph removes it after it has been listed twice.
-	calls := fakeCephProgram(t, `
+	calls := fakeprogram.Install(t, "ceph", `
 *"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod.v.one.a", "caps": {"mon": "allow r"}}]}';;
 *"dump tripod/clients/"*) echo '{"tripod/clients/v.one.a/192.0.2.1:0/1": ""}';;
 *"osd dump"*) [ -e "$0.twice" ] && echo '{}' && exit
@@ -92,7 +77,7 @@ func TestRenewBlocks_ReplacesCephsEntryWhenItEnds(t *testing.T) {
 }
 
 func TestCleanUp_LogsAFailure(t *testing.T) {
-	fakeCephProgram(t, "*) exit 1;;")
+	fakeprogram.Install(t, "ceph", "*) exit 1;;")
 	var log strings.Builder
 	a := attacher{Manager: New(&feature.Peer{Log: slog.New(slog.NewTextHandler(&log, nil))}, nil)}
 	a.cleanUp(t.Context(), connection{}, "cannot remove", a.removeOldCaptures)
@@ -101,7 +86,7 @@ func TestCleanUp_LogsAFailure(t *testing.T) {
 
 func TestMayStop_DistinguishesAFailureFromARefusal(t *testing.T) {
 	for code, want := range map[string]bool{"1": true, "16": false} {
-		fakeCephProgram(t, `*"node ls"*) echo '{"mon": {"a": ["a"]}}';; *) exit `+code+";;")
+		fakeprogram.Install(t, "ceph", `*"node ls"*) echo '{"mon": {"a": ["a"]}}';; *) exit `+code+";;")
 		if err := (connection{}).mayStop(t.Context(), "a"); err == nil || errors.Is(err, operation.ErrNoCephAnswer) != want {
 			t.Errorf("exit code %s: got %v, want an error with ErrNoCephAnswer=%t", code, err, want)
 		}
@@ -121,7 +106,7 @@ func TestMayStop_CountsAStoppedOSDBeforeCephsStatisticsDo(t *testing.T) {
 		// OSD 3 has no data anymore. The statistics place all data on the others, of which one may stop.
 		running := fakeDaemon(t, true)
 		osds := []string{osdJSON(0, 1, running), osdJSON(1, c.up, fakeDaemon(t, c.runs)), osdJSON(2, 1, running), osdJSON(3, 0, running)}
-		fakeCephProgram(t, `
+		fakeprogram.Install(t, "ceph", `
 *"node ls"*) echo '{"osd": {"a": [0], "b": [1], "c": [2], "d": [3]}}';;
 *"osd dump"*) echo '{"osds": [`+strings.Join(osds, ",")+`]}';;
 *ok-to-stop*[012]*[012]*) exit 16;;`)
@@ -135,13 +120,13 @@ func TestMayStop_CountsAStoppedMonitorBeforeTheElection(t *testing.T) {
 		for name, address := range map[string]netip.AddrPort{"a": fakeDaemon(t, true), "b": fakeDaemon(t, true), "c": fakeDaemon(t, runs)} {
 			monitors = append(monitors, fmt.Sprintf(`{"name": %q, "public_addrs": {"addrvec": [{"type": "v2", "addr": "%s"}]}}`, name, address))
 		}
-		fakeCephProgram(t, `*"node ls"*) echo '{"mon": {"a": ["a"]}}';; *"mon dump"*) echo '{"mons": [`+strings.Join(monitors, ",")+`]}';;`)
+		fakeprogram.Install(t, "ceph", `*"node ls"*) echo '{"mon": {"a": ["a"]}}';; *"mon dump"*) echo '{"mons": [`+strings.Join(monitors, ",")+`]}';;`)
 		wantText(t, fmt.Sprint("c runs: ", runs), errorText((connection{}).mayStop(t.Context(), "a")), want)
 	}
 }
 
 func TestMarkDead_OverridesTheObjectionOfCeph18(t *testing.T) {
-	calls := fakeCephProgram(t, `*--yes-i-really-mean-it) ;; *) exit 1;;`)
+	calls := fakeprogram.Install(t, "ceph", `*--yes-i-really-mean-it) ;; *) exit 1;;`)
 	if err := (ceph.Client{}).MarkDead(t.Context(), ceph.Daemons{MDS: map[string][]string{"a": {"a"}}}, "a"); err != nil {
 		t.Errorf("got %v after these calls, want success:\n%s", err, calls())
 	}
@@ -153,7 +138,7 @@ func (failingSnapshots) CreateSnapshot(context.Context, ceph.Snapshot) error { r
 func (failingSnapshots) DeleteCapture(context.Context, ceph.Snapshot) error  { return nil }
 
 func TestEndJob_KeepsTheRecordAfterAFailedSnapshot(t *testing.T) {
-	calls := fakeCephProgram(t, `*"auth ls"* | *dump*) echo '{}';; *json) echo '[]';;`)
+	calls := fakeprogram.Install(t, "ceph", `*"auth ls"* | *dump*) echo '{}';; *json) echo '[]';;`)
 	m := New(&feature.Peer{Log: slog.New(slog.DiscardHandler)}, nil)
 	v := &jobVolume{
 		node: "n1", handle: "replicated/v", name: "v", capture: "backup-one", volumes: failingSnapshots{},
@@ -164,5 +149,39 @@ func TestEndJob_KeepsTheRecordAfterAFailedSnapshot(t *testing.T) {
 	err := m.snapshotForJob(v.ctx, cephapi.JobSnapshotRequest{Handle: v.handle})
 	if m.endJob(v); !errors.Is(err, context.Canceled) || calls() != "" {
 		t.Errorf("got error %v and the calls %q, want the snapshot's error and no call that removes the record", err, calls())
+	}
+}
+
+func TestRefresh_RemovesAbandonedCopies(t *testing.T) {
+	calls := fakeprogram.Install(t, "ceph", `
+*"dump tripod/copies/"*) echo '{"tripod/copies/v.partial-a/192.0.2.1:0/1": ""}';;
+*"subvolume ls"*) echo '[{"name": "v"}, {"name": "v.partial-a"}]';;
+*json) echo '{}';;`)
+	m := newConnectedManager(t, connection{FileSystem: "fs"})
+	m.API = fakeAPI{kube: fake.NewSimpleClientset()}
+	a := attacher{Manager: m, queue: workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[attacherTask]())}
+	defer a.queue.ShutDown()
+	a.queue.Add(attacherTask{})
+	for a.queue.Len() > 0 {
+		a.runNext(t.Context())
+	}
+	wantText(t, "calls", calls(), "blocklist add 192.0.2.1:0/1 600")
+	wantText(t, "calls", calls(), "subvolume rm fs v.partial-a ")
+}
+
+func TestShortEntry_IsNeverRemovedAndDelaysOnlyTheNextNode(t *testing.T) {
+	calls := fakeprogram.Install(t, "ceph", `
+*"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod.v.one.a"}]}';;
+*"dump tripod/clients/"*) echo '{"tripod/clients/v.one.a/192.0.2.1:0/1": ""}';;
+*"osd dump"*) echo '{"blocklist": {"192.0.2.1:0/1": "`+time.Now().UTC().Add(time.Hour).Format("2006-01-02T15:04:05")+`+0000"}}';;`)
+	c := connection{FileSystem: "fs"}
+	if err := c.revokeVolume(t.Context(), "a", cephapi.Shared, "v"); err != nil {
+		t.Errorf("detach: got %v, want success", err)
+	}
+	if err := c.fileSystem().Revoke(t.Context(), "v", ceph.AnyAttachment); !errors.Is(err, ceph.ErrShortBlock) {
+		t.Errorf("attach: got %v, want ErrShortBlock", err)
+	}
+	if got := calls(); strings.Contains(got, "blocklist rm") {
+		t.Errorf("got these calls, want no removal from the blocklist:\n%s", got)
 	}
 }

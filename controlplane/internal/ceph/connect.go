@@ -73,7 +73,9 @@ func (m *Manager) connect(ctx context.Context, request cephapi.ConnectRequest, r
 	if err != nil {
 		return err
 	}
-	reportEvictionWarnings(ctx, c, report)
+	if err := c.checkSettings(ctx); err != nil {
+		return err
+	}
 	var replaced []string
 	if old.FSID != "" && (old.FSID != c.FSID || old.BlockPool != c.BlockPool) {
 		replaced = append(replaced, cephapi.Replicated)
@@ -98,19 +100,39 @@ func (m *Manager) connect(ctx context.Context, request cephapi.ConnectRequest, r
 	if err := m.save(ctx, &c, plan); err != nil {
 		return err
 	}
+	c.reportUnusablePools(ctx, report)
 	return m.ensureClasses(ctx, c)
 }
 
-// reportEvictionWarnings changes no setting, because other clients may use the same Ceph cluster.
-func reportEvictionWarnings(ctx context.Context, c connection, report progress) {
+// checkSettings changes no setting, because other clients may use the same Ceph cluster.
+func (c connection) checkSettings(ctx context.Context) error {
+	if c.FileSystem == "" {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	warnings, err := c.client().EvictionWarnings(ctx, c.FileSystem != "")
+	problems, err := c.client().UnsafeSettings(ctx)
 	if err != nil {
-		warnings = append(warnings, err.Error())
+		return err
 	}
-	for _, w := range warnings {
-		report("warning: " + w)
+	if len(problems) > 0 {
+		return fmt.Errorf("nothing was changed, because shared volumes would not be safe:\n%s", strings.Join(problems, "\n"))
+	}
+	return nil
+}
+
+// reportUnusablePools looks for a volume in each pool, which needs the OSDs and the manager. A failure does not prevent the
+// connection, because `controld storage disk add` needs that to repair the cluster.
+func (c connection) reportUnusablePools(ctx context.Context, report progress) {
+	c.callTimeout = connectTimeout
+	for _, name := range []string{cephapi.Replicated, cephapi.Shared} {
+		volumes, err := c.pool(name)
+		if err != nil { // The connection is without that class.
+			continue
+		}
+		if _, err := volumes.Size(ctx, "connection-test"); err != nil && !errors.Is(err, ceph.ErrNotFound) {
+			report.warnf("it is not known whether the class %s works: %v. Check the user's capabilities, and `controld storage`.", name, err)
+		}
 	}
 }
 
@@ -179,10 +201,22 @@ func (m *Manager) disconnect(ctx context.Context, _ hostapi.None, report progres
 	if err != nil {
 		return errors.Join(err, m.ensureClasses(ctx, c))
 	}
-	attempt, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	if !unreadable && c.client().SetOwner(attempt, ceph.OwnerRecord{SetUpByTripod: c.SetUpByTripod}) != nil {
-		report("Ceph does not answer, so another cluster will need --take-over to connect to it.")
+	if !unreadable {
+		c.leave(ctx, report)
 	}
 	return m.save(ctx, &connection{Disconnected: true, version: c.version})
+}
+
+// leave removes this cluster's claim and users from Ceph. A failure is only reported, because Ceph may be gone for good.
+func (c connection) leave(ctx context.Context, report progress) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	const removeUsers = "Remove the users client.tripod-copy.* and client.tripod-rbd.* with `ceph auth rm`."
+	if err := c.client().SetOwner(ctx, ceph.OwnerRecord{SetUpByTripod: c.SetUpByTripod}); err != nil {
+		report.warnf("%v. Another cluster will need --take-over to connect. %s", err, removeUsers)
+		return
+	}
+	if err := c.client().DeleteCommandUsers(ctx); err != nil {
+		report.warnf("%v. %s", err, removeUsers)
+	}
 }

@@ -2,6 +2,9 @@ package ceph
 
 import (
 	"errors"
+	"fmt"
+	"strings"
+	"syscall"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,7 +16,9 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore/secretstoretest"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 )
 
 type fakeAPI struct {
@@ -24,7 +29,7 @@ type fakeAPI struct {
 func (f fakeAPI) Client() (kubernetes.Interface, error) { return f.kube, nil }
 
 func TestDisconnect_ReplacesAnUnreadableRecordUnlessAPVExists(t *testing.T) {
-	calls := fakeCephProgram(t, "")
+	calls := fakeprogram.Install(t, "ceph", "")
 	m := New(&feature.Peer{}, secretstoretest.New(t))
 	withLostKey, err := secretstoretest.New(t).Keyring.Encrypt(connectionKey, []byte(`{"disconnected": true}`))
 	if err == nil {
@@ -55,4 +60,48 @@ func TestMissingTools_NameThePeer(t *testing.T) {
 	}, func(message string) { reported += message })
 	wantText(t, "error", errorText(err), "peer b cannot manage volumes")
 	wantText(t, "warning", reported, "not known whether peer c")
+}
+
+func TestDisconnect_RemovesTheUsersOfCommandsOrWarns(t *testing.T) {
+	for _, c := range []struct{ name, answer, wantCall, wantWarning string }{
+		{name: "Ceph answers", wantCall: "auth rm client.tripod-copy.fs"},
+		{name: "Ceph answers", wantCall: "auth rm client.tripod-rbd.pool"},
+		{name: "a removal fails", answer: `*"auth rm"*) exit 1;;`, wantWarning: cephapi.WarningPrefix + "delete the Ceph user"},
+		{name: "Ceph is gone", answer: "*) exit 1;;", wantWarning: cephapi.WarningPrefix + "write tripod/owner"},
+	} {
+		calls := fakeprogram.Install(t, "ceph", c.answer+`
+*"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod"}, {"entity": "client.tripod-copy.fs"}, {"entity": "client.tripod-rbd.pool"}]}';;`)
+		m, reported := newConnectedManager(t, connection{}), ""
+		m.API = fakeAPI{kube: fake.NewSimpleClientset()}
+		if err := m.disconnect(t.Context(), hostapi.None{}, func(message string) { reported += message }); err != nil {
+			t.Fatal(err)
+		}
+		wantText(t, c.name, reported, c.wantWarning)
+		if got := calls(); !strings.Contains(got, c.wantCall) || strings.Contains(got, "auth rm client.tripod\n") {
+			t.Errorf("%s: got these calls, want %q and the peers' own user kept:\n%s", c.name, c.wantCall, got)
+		}
+	}
+}
+
+func TestShortEvictions_AreRefusedAndReported(t *testing.T) {
+	for _, c := range []struct{ name, fileSystem, answer, want string }{
+		{name: "safe", fileSystem: "fs", answer: "echo 2592000.0"},
+		{name: "no file system", answer: "echo 3600.0"},
+		{name: "Ceph's default", fileSystem: "fs", answer: "echo 3600.0", want: "ceph config set mon mon_osd_blocklist_default_expire 2592000"},
+		{name: "no answer", fileSystem: "fs", answer: "exit 1", want: "read Ceph's option"},
+	} {
+		fakeprogram.Install(t, "ceph", `*"config get mon"*) `+c.answer+`;; *json) echo '{}';;`)
+		external := connection{FileSystem: c.fileSystem}
+		wantText(t, c.name, errorText(external.checkSettings(t.Context())), c.want)
+		wantText(t, c.name, strings.Join(health.Messages(external.fileSystemWarnings(t.Context())), "\n"), c.want)
+	}
+}
+
+func TestReportUnusablePools_NamesAClassThatTheUserCannotUse(t *testing.T) {
+	for code, want := range map[syscall.Errno]string{syscall.ENOENT: "", syscall.EACCES: "whether the class shared works"} {
+		fakeprogram.Install(t, "ceph", fmt.Sprintf(`*"subvolume info"*) exit %d;;`, code))
+		var reported string
+		connection{FileSystem: "fs"}.reportUnusablePools(t.Context(), func(message string) { reported += message })
+		wantText(t, code.Error(), reported, want)
+	}
 }

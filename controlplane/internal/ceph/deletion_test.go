@@ -11,6 +11,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -19,7 +20,7 @@ func TestDeleteVolume_WaitsLongOnlyAfterTheIrreversibleStep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	calls := fakeCephProgram(t, `
+	calls := fakeprogram.Install(t, "ceph", `
 *"dump tripod/volumes/"*) printf %s '{"tripod/volumes/v": "{\"pool\": \"replicated\"}"}';;
 *"auth ls"* | *dump*) echo '{}';;
 *"namespace ls"*) echo '[{"name": "v"}]';;
@@ -55,7 +56,7 @@ func TestDeleteSnapshot_DoesNotWaitForCephInTheBackground(t *testing.T) {
 	}
 	for _, pool := range []string{cephapi.Replicated, cephapi.Shared} {
 		t.Run(pool, func(t *testing.T) {
-			calls := fakeCephProgram(t, `
+			calls := fakeprogram.Install(t, "ceph", `
 *"dump tripod/snapshots/"*) printf %s '{"tripod/snapshots/s": "{\"pool\": \"`+pool+`\", \"volume\": \"v\"}"}';;
 *) exec `+sleep+` infinity;;`)
 			if err := os.Symlink("ceph", filepath.Join(os.Getenv("PATH"), "rbd")); err != nil {

@@ -55,6 +55,9 @@ func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, r
 	if request.Memory < cephapi.MinDiskMemory {
 		return fmt.Errorf("%s of memory are too little for a disk: use --memory 1Gi or more", disks.Bytes(request.Memory))
 	}
+	if request.Memory < cephapi.AdvisedDiskMemory {
+		report(fmt.Sprintf("With less than %s of memory, the disk can be very slow.", disks.Bytes(cephapi.AdvisedDiskMemory)))
+	}
 	c, _, err := m.ownCluster(ctx)
 	if err != nil {
 		return err
@@ -73,9 +76,6 @@ func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, r
 	}
 	if err := preflightError(problems); err != nil {
 		return err
-	}
-	if request.Memory < cephapi.AdvisedDiskMemory {
-		report(fmt.Sprintf("warning: with less than %s of memory, the disk can be very slow.", disks.Bytes(cephapi.AdvisedDiskMemory)))
 	}
 	if hostapi.IsDryRun(ctx) {
 		return nil
@@ -100,16 +100,28 @@ func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, r
 		return err
 	}
 	report(fmt.Sprintf("Starting the disk %d.", id))
-	waiting, cancel := context.WithTimeout(ctx, diskStartTimeout)
+	if err := c.awaitDisk(ctx, id, request.Node, diskStartTimeout); err != nil {
+		return err
+	}
+	return m.refresh(ctx)
+}
+
+// awaitDisk waits until a new disk runs and reports its size, which the removal of the disk that it replaces needs.
+func (c connection) awaitDisk(ctx context.Context, id int, node string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// A disk reports its size a few seconds after its start, and the removal of the disk that it replaces needs that.
 	isReady := func(d ceph.Disk) bool { return d.ID == id && d.Up && (d.Bytes > 0 || !d.In) }
+	failure := fmt.Errorf("it is not known whether the disk %d has started, because Ceph has not listed its disks: see `controld storage`", id)
 	for {
-		if all, _ := c.client().Disks(waiting); slices.ContainsFunc(all, isReady) {
-			return m.refresh(ctx)
+		all, err := c.client().Disks(ctx)
+		if slices.ContainsFunc(all, isReady) {
+			return nil
 		}
-		if !delay.Sleep(waiting, time.Second) {
-			return fmt.Errorf("the disk %d has not started: open TCP ports 6800 to 7568, and see `journalctl -u ceph-osd@%[1]d` on %s", id, request.Node)
+		if err == nil {
+			failure = fmt.Errorf("the disk %d has not started: open TCP ports 6800 to 7568, and see `journalctl -u ceph-osd@%[1]d` on %s", id, node)
+		}
+		if !delay.Sleep(ctx, time.Second) {
+			return failure
 		}
 	}
 }

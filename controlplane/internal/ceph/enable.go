@@ -121,7 +121,11 @@ func (m *Manager) planEnable(ctx context.Context, nodes []string) (c connection,
 
 // installClients installs Ceph's client on all nodes. A node that fails gets no pods with these volumes, so it is only reported.
 func (m *Manager) installClients(ctx context.Context, report progress) {
-	nodes, _ := m.SyncedNodes()
+	nodes, synced := m.SyncedNodes()
+	if !synced {
+		report.warnf("this peer does not know the nodes yet, so none has got Ceph's client. Run this command again.")
+		return
+	}
 	report("Installing Ceph's client on all nodes.")
 	for _, r := range hostclient.FanOut(ctx, hostclient.Nodes(nodes), hostclient.Limits{Concurrency: 16, Timeout: installTimeout}, func(ctx context.Context, h hostclient.Host) (hostapi.None, error) {
 		if !kubenode.IsReady(h.Node) {
@@ -130,7 +134,7 @@ func (m *Manager) installClients(ctx context.Context, report progress) {
 		return callNode(ctx, m, h.Node, cephapi.InstallRoute, cephapi.InstallRequest{})
 	}) {
 		if r.Err != nil {
-			report(fmt.Sprintf("warning: %v. It cannot use these volumes until it has the packages ceph-common and ceph-fuse.", r.Err))
+			report.warnf("%v. It cannot use these volumes until it has the packages ceph-common and ceph-fuse.", r.Err)
 		}
 	}
 }
@@ -203,7 +207,10 @@ func (m *Manager) startDaemons(ctx context.Context, c connection, h host) error 
 
 // updateMonitorLists rewrites ceph.conf on the hosts that have only disks. Their OSDs read it when they start.
 func (m *Manager) updateMonitorLists(ctx context.Context, c connection, done []host, report progress) error {
-	nodes, _ := m.SyncedNodes()
+	nodes, synced := m.SyncedNodes()
+	if !synced {
+		report.warnf("this peer does not know the nodes yet, so they may lack the list of monitors. Run this command again.")
+	}
 	for _, node := range nodes {
 		if !slices.Contains(c.Hosts, cephapi.HostOf(node.Name)) || slices.ContainsFunc(done, func(h host) bool { return h.node.Name == node.Name }) {
 			continue
@@ -213,7 +220,7 @@ func (m *Manager) updateMonitorLists(ctx context.Context, c connection, done []h
 			_, err = callNode(ctx, m, node, cephapi.ConfigureRoute, c.configFor(host{address: address}))
 		}
 		if err != nil {
-			report(fmt.Sprintf("warning: %v. If it stays in the cluster, run this command again to give it the list of monitors.", err))
+			report.warnf("%v. If it stays in the cluster, run this command again to give it the list of monitors.", err)
 		}
 	}
 	return ctx.Err()
@@ -229,7 +236,7 @@ func (m *Manager) retire(ctx context.Context, hostName string, request cephapi.R
 		}
 	}
 	if err != nil {
-		report(fmt.Sprintf("warning: %v. When the host is back, run `%s` there.", err, manualRetirement(hostName, request)))
+		report.warnf("%v. When the host is back, run `%s` there.", err, manualRetirement(hostName, request))
 	}
 }
 

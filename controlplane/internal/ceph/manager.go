@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -67,6 +68,11 @@ func (m *Manager) Feature() feature.Feature {
 
 // progress reports a step of a change to the operator.
 type progress func(message string)
+
+// warnf reports a part of the change that has failed or is not verified.
+func (report progress) warnf(format string, args ...any) {
+	report(cephapi.WarningPrefix + fmt.Sprintf(format, args...))
+}
 
 // handleChange streams the progress of a change. An error before the first step is an ordinary error response.
 func handleChange[Request any](m *Manager, route hostapi.Route[Request, hostapi.Raw], change func(context.Context, Request, progress) error) hostapi.Handler {

@@ -41,7 +41,7 @@ func missingTools(results []hostclient.Result[toolsState], report progress) erro
 	for _, r := range results {
 		switch {
 		case r.Err != nil:
-			report(fmt.Sprintf("warning: it is not known whether peer %s has the package ceph-common, which it needs: %v", r.Host.Name, r.Err))
+			report.warnf("it is not known whether peer %s has the package ceph-common, which it needs: %v", r.Host.Name, r.Err)
 		case !r.Value.Installed:
 			missing = append(missing, fmt.Errorf("peer %s cannot manage volumes: run `apt-get install ceph-common` there, and this command again", r.Host.Name))
 		}

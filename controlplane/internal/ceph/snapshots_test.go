@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 )
 
 func TestCreateSnapshot_KeepsRoomForBackups(t *testing.T) {
@@ -21,7 +22,7 @@ func TestCreateSnapshot_KeepsRoomForBackups(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fakeCephProgram(t, `*"dump tripod/snapshots/"*) printf %s '`+string(dump)+`';; *" info "*) echo '{"bytes_quota": 1}';;`)
+	fakeprogram.Install(t, "ceph", `*"dump tripod/snapshots/"*) printf %s '`+string(dump)+`';; *" info "*) echo '{"bytes_quota": 1}';;`)
 	for snapshot, want := range map[ceph.Snapshot]codes.Code{
 		{Volume: "full", Name: "new"}: codes.ResourceExhausted, {Volume: "full", Name: "s1"}: codes.OK, {Volume: "other", Name: "new"}: codes.OK,
 	} {

@@ -149,11 +149,22 @@ func (m *Manager) checkHealth(ctx context.Context) []health.Warning {
 		return warnings
 	}
 	if c.SetUpByTripod {
-		attempt, cancel := context.WithTimeout(ctx, slowStatusTimeout)
-		defer cancel()
-		_ = c.client().DisableBrokenModule(attempt, o.status) // Ceph's own warning stays until this succeeds.
+		m.repairManager(ctx, c, o.status)
 	}
-	return append(warnings, c.evictionWarnings(ctx)...)
+	return slices.Concat(warnings, c.evictionWarnings(ctx), c.fileSystemWarnings(ctx))
+}
+
+// repairManager ignores errors, because the warning of each problem stays until its repair has succeeded.
+func (m *Manager) repairManager(ctx context.Context, c connection, status ceph.Status) {
+	ctx, cancel := context.WithTimeout(ctx, slowStatusTimeout)
+	defer cancel()
+	_ = c.client().DisableBrokenModule(ctx, status)
+	instance, err := c.client().BlockedManager(ctx)
+	if err != nil || instance == 0 {
+		return
+	}
+	m.Log.Warn("restarting Ceph's manager, because Ceph has evicted one of its clients")
+	_ = c.client().RestartManager(ctx, instance)
 }
 
 func (m *Manager) hostWarnings() []health.Warning {
@@ -185,15 +196,19 @@ func (m *Manager) status(ctx context.Context) (cephapi.Status, error) {
 		return result, nil
 	}
 	result.Health, result.Bytes, result.UsedBytes = o.status.Health.Status, o.status.Usage.Total, o.status.Usage.Used
-	result.Warnings = append(result.Warnings, health.Messages(c.evictionWarnings(ctx))...)
+	result.Warnings = append(result.Warnings, health.Messages(slices.Concat(c.evictionWarnings(ctx), c.fileSystemWarnings(ctx)))...)
 	ctx, cancel := context.WithTimeout(ctx, slowStatusTimeout)
 	defer cancel()
 	all, silent, err := c.disks(ctx)
-	if result.Disks = append(result.Disks, all...); err != nil {
-		result.Warnings = append(result.Warnings, err.Error())
+	result.Disks = append(result.Disks, all...)
+	switch {
+	case err != nil:
+		result.DisksWarning = err.Error()
+	case len(silent) > 0:
+		result.DisksWarning = fmt.Sprintf("the disks %v have not answered this peer in time, although Ceph counts them as up", silent)
 	}
-	if len(silent) > 0 {
-		result.Warnings = append(result.Warnings, fmt.Sprintf("the disks %v have not answered this peer in time, although Ceph counts them as up", silent))
+	if result.DisksWarning != "" {
+		result.Warnings = append(result.Warnings, result.DisksWarning)
 	}
 	return result, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/ceph"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
@@ -87,7 +88,7 @@ func TestStatus_ShowsOnlyAVerifiedHealth(t *testing.T) {
 		"a failed command":     {othersRun: true, status: "exit 1", wantWarning: "health is not known"},
 		"a refused key":        {othersRun: true, status: fmt.Sprint("exit ", int(syscall.EACCES)), wantWarning: "refuses the cluster's key"},
 	} {
-		fakeCephProgram(t, `*" status "*) `+c.status+`;;
+		fakeprogram.Install(t, "ceph", `*" status "*) `+c.status+`;;
 *"osd dump"*) echo '{"osds": [`+osdJSON(7, 1, fakeDaemon(t, c.diskRuns))+`]}';;
 *"osd metadata"*) echo '[]';;
 *) echo '{}';;`)
@@ -97,6 +98,9 @@ func TestStatus_ShowsOnlyAVerifiedHealth(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantText(t, name, got.Health, c.wantHealth)
+		if c.wantHealth != "" {
+			wantText(t, name, got.DisksWarning, c.wantWarning)
+		}
 		wantText(t, name, strings.Join(got.Warnings, "\n"), c.wantWarning)
 	}
 }
@@ -106,7 +110,7 @@ func osdJSON(id, up int, address netip.AddrPort) string {
 }
 
 func TestEvictionWarnings_NameTheNodeOfAReplicatedVolume(t *testing.T) {
-	fakeCephProgram(t, `
+	fakeprogram.Install(t, "ceph", `
 *"dump tripod/clients/"*) echo '{"tripod/clients/v.one.a/192.0.2.1:0/1": "", "tripod/clients/w.one.b/192.0.2.2:0/1": ""}';;
 *"osd dump"*) echo '{"blocklist": {"192.0.2.1:0/1": "2999-01-02T03:04:05.678901+0100"}}';;
 *"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod.v.one.a"}, {"entity": "client.tripod.w.one.b"}]}';;
@@ -139,7 +143,7 @@ func TestDisableBrokenModule_LeavesAWorkingOne(t *testing.T) {
 			status.Health.Checks = map[string]ceph.HealthCheck{"MGR_MODULE_DEPENDENCY": check}
 		}
 		health := `{"checks": {"MGR_MODULE_DEPENDENCY": {"detail": [` + strings.Join(details, ",") + `]}}}`
-		calls := fakeCephProgram(t, fmt.Sprintf(`*"health detail"*) echo %q;;`, health))
+		calls := fakeprogram.Install(t, "ceph", fmt.Sprintf(`*"health detail"*) echo %q;;`, health))
 		if err := (ceph.Client{}).DisableBrokenModule(t.Context(), status); err != nil {
 			t.Fatal(err)
 		}
@@ -151,4 +155,28 @@ func TestDisableBrokenModule_LeavesAWorkingOne(t *testing.T) {
 
 func TestWarnings_SayThatTheFirstCheckIsOutstanding(t *testing.T) {
 	wantText(t, "warnings", strings.Join(health.Messages(newConnectedManager(t, connection{}).warnings()), "\n"), "not known yet")
+}
+
+func TestIsolationWarnings_NameACopyInItsSourcesNamespace(t *testing.T) {
+	var keys []string
+	for volume, namespace := range map[string]string{"source": "source", "old-copy": "source", "new-copy": "new-copy.partial-a", "orphan": "gone"} {
+		keys = append(keys, fmt.Sprintf(`"tripod/volumes/%s": %q`, volume, `{"location": {"pool_namespace": "fsvolumens_`+namespace+`"}}`))
+	}
+	fakeprogram.Install(t, "ceph", `*) printf %s '{"tripod/volumes/block": "{}", `+strings.Join(keys, ",")+`}';;`)
+	if got := (connection{}).isolationWarnings(t.Context()); len(got) != 1 || got[0].Subject != "old-copy" {
+		t.Errorf("got %+v, want one warning for old-copy", got)
+	}
+}
+
+func TestRepairManager_RestartsOnlyAnEvictedOne(t *testing.T) {
+	for blocked, want := range map[string]bool{"192.0.2.1:0/4000000000": true, "192.0.2.1:0/7": false} {
+		calls := fakeprogram.Install(t, "ceph", `
+*"mgr dump"*) echo '{"active_gid": 42, "active_clients": [{"addrvec": [{"addr": "192.0.2.1:0", "nonce": 4000000000}]}]}';;
+*"osd dump"*) echo '{"blocklist": {"`+blocked+`": "2999-01-02T03:04:05.678901+0100"}}';;`)
+		newConnectedManager(t, connection{}).repairManager(t.Context(), connection{}, ceph.Status{})
+		warnings := connection{}.managerWarnings(t.Context())
+		if strings.Contains(calls(), "mgr fail 42") != want || (len(warnings) > 0) != want {
+			t.Errorf("%s is blocked: got the warnings %v and these calls, want a restart and a warning: %t\n%s", blocked, warnings, want, calls())
+		}
+	}
 }

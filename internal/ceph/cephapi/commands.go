@@ -23,6 +23,9 @@ func commandRoute[Request any](name, timeline string) hostapi.Route[Request, hos
 	})
 }
 
+// WarningPrefix begins the message about a part of a change that has failed or is not verified. The change continues.
+const WarningPrefix = "warning: "
+
 // Progress is a step of a change. The last one has Done or Error set.
 type Progress struct {
 	Message string `json:"message,omitempty"`
@@ -72,4 +75,6 @@ type Status struct {
 	UsedBytes int64       `json:"usedBytes"`
 	Disks     []ceph.Disk `json:"disks"`
 	Warnings  []string    `json:"warnings"`
+	// DisksWarning is the one of the warnings that says why Disks is incomplete or not verified.
+	DisksWarning string `json:"disksWarning,omitempty"`
 }

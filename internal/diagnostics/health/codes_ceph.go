@@ -18,6 +18,10 @@ var (
 		Code: "ceph-filling-up", Severity: SeverityWarning, Title: "Ceph is running out of space", Page: "storage/ceph-operations.md#solve-problems",
 		NextStep: "Delete volumes or snapshots, or run `controld storage disk add` for each host.",
 	})
+	CephVolumeAtRisk = define(Definition{
+		Code: "ceph-volume-at-risk", Severity: SeverityWarning, Title: "Shared volumes on Ceph are not fully protected",
+		Page: "storage/ceph-operations.md#solve-problems", NextStep: "Change the setting of Ceph, or replace the PVC, as the message says.",
+	})
 	CephClientProblem = define(Definition{
 		Code: "ceph-client-problem", Severity: SeverityWarning, Title: "A host cannot use volumes on Ceph", Page: "storage/ceph-operations.md#solve-problems",
 		NextStep: "Install ceph-common and ceph-fuse on the host, or delete the pods of a volume whose client has ended.",
