@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
+	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
 // Capture reads snapshots, also for a volume that is marked as live. A snapshot is atomic, so only the pods of several volumes
@@ -70,14 +71,7 @@ func (d backupDriver) startHookGuard(ctx context.Context, volumes []sitebackup.C
 	}
 	var roots []*blockdev.Root
 	for _, a := range attachments {
-		if a.mapping() == "" { // CephFS cannot be frozen.
-			continue
-		}
-		var device unix.Stat_t
-		if unix.Stat(a.device(), &device) != nil { // Its pod has just ended.
-			continue
-		}
-		root, err := blockdev.OpenRoot(device.Rdev)
+		root, err := a.openRoot()
 		if err != nil {
 			return nil, err
 		}
@@ -100,6 +94,18 @@ func (d backupDriver) startHookGuard(ctx context.Context, volumes []sitebackup.C
 			}
 		}()
 	}, nil
+}
+
+// openRoot returns nil for CephFS, which cannot be frozen, for a raw block volume, and after an unmount.
+func (a *attachment) openRoot() (*blockdev.Root, error) {
+	if a.Pool != cephapi.Replicated {
+		return nil, nil
+	}
+	table, err := mounts.Table(a.Target)
+	if err != nil || len(table) == 0 {
+		return nil, err
+	}
+	return blockdev.OpenRoot(unix.Mkdev(uint32(table[0].Major), uint32(table[0].Minor)))
 }
 
 // takeSnapshots returns when the pods are no longer paused.

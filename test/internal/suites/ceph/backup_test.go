@@ -10,6 +10,7 @@ import (
 const (
 	// appendRows keeps a file open and changing during the backup.
 	appendRows = "while sleep 0.2; do echo row; done >>/volume/rows"
+	fillVolume = "cd /volume; mkdir -p dir; head -c 8000000 /dev/urandom >dir/data; chown -R 1234 dir; chmod 640 dir/data; ln -sf dir/data link; "
 	// summarize describes the files that a restore must reproduce.
 	summarize = "cd /volume; sha256sum dir/data; stat -c '%n %u %a' dir dir/data; readlink link"
 )
@@ -19,7 +20,7 @@ func testBackup(t *testing.T) {
 	useBackupDirectory(t)
 	remove(t, objects...)
 	bed.Apply(t, "default", claim("saved", "shared", "ReadWriteMany", "64Mi", "")+pod("saved", "saved", bed.Host(2), appendRows))
-	want := inPod(t, "saved", "cd /volume; mkdir -p dir; head -c 8000000 /dev/urandom >dir/data; chown -R 1234 dir; chmod 640 dir/data; ln -sf dir/data link; "+summarize)
+	want := inPod(t, "saved", fillVolume+summarize)
 	bed.Kubectl(t, "annotate", "pod", "saved",
 		`pre.hook.backup.tripod.dev/command=["sh", "-c", "echo dump >/volume/dump"]`, `post.hook.backup.tripod.dev/command=["rm", "-f", "/volume/dump"]`)
 
@@ -44,6 +45,36 @@ func testBackup(t *testing.T) {
 		h.Await(t, "! grep /run/tripod-ceph/jobs /proc/mounts")
 	}
 	awaitNoLastingBlocks(t, operator)
+}
+
+// testBackupOfMountedImage makes its second backup of a frozen volume, which no post hook thaws. The pod's image has no
+// fsfreeze, so the host freezes the volume.
+func testBackupOfMountedImage(t *testing.T) {
+	operator, g := bed.Host(1), guest(1)
+	g.up(t)
+	objects := []string{"pod/image", "pod/image-restored", "pvc/image", "pvc/image-restored"}
+	useBackupDirectory(t)
+	remove(t, objects...)
+	bed.Apply(t, "default", claim("image", "replicated", "ReadWriteOnce", "64Mi", "")+pod("image", "image", g, appendRows))
+	want := inPod(t, "image", fillVolume+summarize)
+	bed.Kubectl(t, "annotate", "pod", "image", `pre.hook.backup.tripod.dev/command=["sh", "-c", "echo dump >/volume/dump"]`)
+
+	const backUp = "timeout 900 controld backup create; controld backup list latest | grep default/image"
+	operator.Run(t, backUp, "snapshot")
+	bed.Kubectl(t, "annotate", "--overwrite", "pod", "image", `pre.hook.backup.tripod.dev/command=["true"]`)
+	g.run(t, `fsfreeze --freeze "$(findmnt --noheadings --first-only --output TARGET --source /dev/rbd0)"`)
+	operator.Run(t, backUp, "snapshot")
+	inPod(t, "image", "echo changed >/volume/dir/data; sync /volume/dir/data")
+	operator.AwaitEqual(t, "rbd snap ls --format=json replicated/"+volumeOf(t, "image")+"/data", "[]")
+
+	operator.Run(t, "timeout 900 controld backup restore latest -n default --pvc image --wait --yes --to image-restored --node "+g.Name())
+	bed.Apply(t, "default", pod("image-restored", "image-restored", g, idle))
+	if got := inPod(t, "image-restored", summarize+"; cat dump"); got != want+"\ndump" {
+		t.Errorf("the restored PVC has:\n%s\nwant the pre hook's dump, and:\n%s", got, want)
+	}
+	remove(t, objects...)
+	operator.Await(t, "! ceph auth ls 2>&1 | grep "+g.Name())
+	g.run(t, "test ! -e /dev/rbd0; ! grep /run/tripod-ceph/jobs /proc/mounts")
 }
 
 // useBackupDirectory sets up a destination on the first host, without a schedule.

@@ -34,6 +34,7 @@ func TestCeph(t *testing.T) {
 		{"reconnect", testReconnect},
 		{"speed", testSpeed},
 		{"guest-volumes", testKernelClients},
+		{"guest-backup", testBackupOfMountedImage},
 		{"guest-failover", testRBDFailover},
 		{"guest-osd", testBlockDeviceOSD},
 		{"upstream-shared", testUpstreamOnShared},
