@@ -28,7 +28,7 @@ var copyOptions = []string{ACLOption, "--client-permissions=false", "--log-file=
 // maxConcurrentCopies limits the leader's memory. Each copy is a CephFS client, with a cache of up to 200 MiB.
 const maxConcurrentCopies = 4
 
-const copyCleanupTimeout = 10 * time.Second
+const copyCleanupTimeout = 30 * time.Second
 
 var runningCopies = make(chan struct{}, maxConcurrentCopies)
 

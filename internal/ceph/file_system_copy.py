@@ -59,12 +59,12 @@ class Mount:
         self.call("conf_parse_argv", len(argv), (c_char_p * len(argv))(*argv))
         self.call("conf_set", b"key", key)
         self.call("init")
-        address = c_char_p()
-        self.call("getaddrs", byref(address))
-        self.record = record_prefix + address.value
         self.monitors = Monitors(c_void_p(lib.ceph_get_mount_context(self.handle)))
-        self.monitors.change_key("set", self.record)
         self.call("mount", root)
+        address = c_char_p()
+        self.call("getaddrs", byref(address))  # The client learns its address only when it mounts.
+        self.record = record_prefix + address.value
+        self.monitors.change_key("set", self.record)
 
     def call(self, function, *args):
         result = getattr(lib, "ceph_" + function)(self.handle, *args)

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// copyClientPrefix has a key PARTIAL/ADDRESS while copyScript may have a session at the metadata servers.
+// copyClientPrefix has a key PARTIAL/ADDRESS while copyScript has a session at the metadata servers.
 const copyClientPrefix = "tripod/copies/"
 
 // copiesInProgress has the names of the partial subvolumes that this process is filling.

@@ -64,6 +64,9 @@ func startEndlessCopy(t *testing.T, c *cephtest.Cluster, volume string) (cancel 
 	}()
 	cancel = func() { stop(); <-done }
 	t.Cleanup(cancel)
+	poll.Until(t, cephtest.Timeout, "the copy has recorded its client", func() bool {
+		return strings.Contains(c.Run(t, "ceph", "config-key", "ls"), "tripod/copies/"+volume)
+	})
 	awaitCopySessions(t, c, 1, cephtest.Timeout)
 	return cancel
 }
@@ -127,7 +130,6 @@ func testEvictedManager(t *testing.T, c *cephtest.Cluster) {
 	instance := wantBlocked(true)
 	poll.Until(t, evictionWait, "the manager fails its commands", func() bool {
 		_, err := fs.Size(ctx, "managed")
-		t.Log(err)
 		return err != nil
 	})
 	twice(t, func() error { return c.Admin.RestartManager(ctx, instance) })
