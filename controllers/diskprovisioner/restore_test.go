@@ -62,6 +62,18 @@ func (f *fixture) reconcileAndExpectPVs(want int) []corev1.PersistentVolume {
 	return list.Items
 }
 
+// release does what the PV controller does with a PV whose PVC is gone.
+func (f *fixture) release(pv corev1.PersistentVolume) *corev1.PersistentVolume {
+	f.t.Helper()
+	pv.Status.Phase = corev1.VolumeReleased
+	released, err := f.cluster.CoreV1().PersistentVolumes().UpdateStatus(f.t.Context(), &pv, metav1.UpdateOptions{})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	f.addToCaches(released)
+	return released
+}
+
 func TestRestore_CreatesPVWhenDataIsComplete(t *testing.T) {
 	f, claim := newRestoreFixture(t, "token")
 	f.reconcileAndExpectPVs(0)
@@ -95,13 +107,7 @@ func TestRestore_DeletesFilledVolumeOfDeletedPVC(t *testing.T) {
 	f.volumes = []disks.VolumeInfo{{Handle: "default/pvc-x", Blank: true}}
 	f.reconcileAndExpectPVs(0)
 	claim.DeletionTimestamp = new(metav1.Now())
-	pv := f.reconcileAndExpectPVs(1)[0]
-	pv.Status.Phase = corev1.VolumeReleased
-	_, err := f.cluster.CoreV1().PersistentVolumes().UpdateStatus(t.Context(), &pv, metav1.UpdateOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.addToCaches(&pv)
+	pv := f.release(f.reconcileAndExpectPVs(1)[0])
 	isDeleted := false
 	f.onCSICall = func(method string, _ proto.Message) error {
 		if isDeleted = method == "DeleteVolume"; !isDeleted {
@@ -122,6 +128,28 @@ func TestRestore_NewLeaderFreesVolumeOfDeletedPVC(t *testing.T) {
 	f.addToCaches(claim)
 	if pv := f.reconcileAndExpectPVs(1)[0]; !isPlaceholder(&pv) || nodeNameForPV(&pv) != "a" {
 		t.Errorf("got a PV for %v, want a placeholder on the node a", pv.Spec.ClaimRef)
+	}
+}
+
+// A new leader cannot tell a restore that has just finished from one that finished after the snapshot from which the cluster
+// was restored. Pods may have written to the latter.
+func TestRestore_NewLeaderListsFilledVolumeOfDeletedPVC(t *testing.T) {
+	f := newFixture(t, map[string]int64{"a": 100 * mib})
+	claim := newTestPVC("x", "")
+	claim.Spec.StorageClassName, claim.DeletionTimestamp = new("local"), new(metav1.Now())
+	restoreclaim.SetSource(claim, "token", "a")
+	f.addToCaches(claim)
+	pv := f.release(f.reconcileAndExpectPVs(1)[0])
+	f.onCSICall = func(method string, _ proto.Message) error {
+		if method != disks.DeleteUntouched {
+			t.Errorf("got the call %s, want only %s", method, disks.DeleteUntouched)
+		}
+		return status.Error(codes.AlreadyExists, "the volume may have been written to")
+	}
+	f.reconcile(pv.Name)
+	got := f.reconcileAndExpectPVs(1)[0]
+	if got.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain || got.Labels[orphanFoundOnNodeLabel] != "a" {
+		t.Errorf("got the policy %s and the labels %v, want a retained PV that was found on a", got.Spec.PersistentVolumeReclaimPolicy, got.Labels)
 	}
 }
 

@@ -1,6 +1,7 @@
 package restic_test
 
 import (
+	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -127,5 +128,25 @@ func TestBackupVolume_RemovesTheLinkOfAKilledBackup(t *testing.T) {
 	must(t, err)
 	if got, want := shell(t, mounts, "LC_ALL=C ls -A"), ".tripod-supplement-running\nvolume\n"; got != want {
 		t.Errorf("got the files %q, want %q", got, want)
+	}
+}
+
+// Liberia was 44 minutes and 30 seconds behind UTC until 1972, and restic stores an offset in whole minutes.
+func TestRestoreVolume_KeepsTimesInAnyZoneOfTheHost(t *testing.T) {
+	f, source, target := newFixture(t), t.TempDir(), t.TempDir()
+	// This file has one type of local time and no transitions (RFC 8536).
+	const offsetSeconds = -(44*60 + 30)
+	zone, err := binary.Append([]byte("TZif"+strings.Repeat("\x00", 16)), binary.BigEndian, []int32{0, 0, 0, 0, 1, 4, offsetSeconds})
+	must(t, err)
+	hostZone := filepath.Join(t.TempDir(), "localtime")
+	must(t, os.WriteFile(hostZone, append(zone, "\x00\x00MMT\x00"...), 0o600))
+	shell(t, source, "touch -d @1000 file")
+
+	onHost := f.wrapped(t, `export TZ="${TZ:-`+hostZone+`}"; exec "$restic" "$@"`)
+	data, _, err := onHost.BackupVolume(t.Context(), source, restic.VolumeOptions{})
+	must(t, err)
+	must(t, onHost.RestoreVolume(t.Context(), data.Snapshot, target))
+	if got := shell(t, target, "stat -c %Y file"); got != "1000\n" {
+		t.Errorf("got the time %q, want 1000", got)
 	}
 }

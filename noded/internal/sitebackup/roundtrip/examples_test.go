@@ -55,6 +55,19 @@ func TestRestore_VolumeHasRoomForTheFiles(t *testing.T) {
 	})
 }
 
+func TestRestore_FullVolumeComesBackAndLeavesNothing(t *testing.T) {
+	n := startNode(t)
+	for _, fsType := range disks.FileSystems {
+		n.withVolume(t, fsType, fsType, filesystem.Smallest(fsType), func(t *testing.T, v *volume) {
+			must(t, v.fill(path{"filler"}))
+			n.wantIdentical(t, v, n.backup(t, v))
+			if left, err := v.pool.Volumes(); err != nil || len(left) != 1 {
+				t.Errorf("got the volumes %+v, %v, want only the source", left, err)
+			}
+		})
+	}
+}
+
 func TestRestore_KeepsWhatResticCannotRepresent(t *testing.T) {
 	n := startNode(t)
 	n.withVolume(t, "long paths and huge holes", "ext4", 16*mib, func(t *testing.T, v *volume) {

@@ -27,6 +27,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sitebackup/gateway"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restic/restictest"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/transfer"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
@@ -158,7 +159,7 @@ func (n *node) restore(t rapid.TB, saved sitebackup.Volume, pool, fsType string)
 		if last.Error == "" {
 			return v, attempts
 		}
-		v.remove(t)
+		must(t, poll.Wait(time.Minute, func() error { return v.pool.DeleteUntouched(context.Background(), v.Name) })) // as the provisioner does
 		if last.TooSmall == nil || attempts == maxAttempts {
 			t.Fatalf("attempt %d to restore into %d MiB failed: %s", attempts, v.Size/mib, last.Error)
 		}
