@@ -18,6 +18,11 @@ type Limits struct {
 	Depth int
 	// Values bounds the number of keys and values, with YAML aliases expanded.
 	Values int
+	// ListItems bounds the items of all lists together, unless it is 0. A decoder makes a struct of up to a kilobyte from
+	// each item, even from one of two bytes.
+	ListItems int
+	// PathBytes bounds Shape.PathBytes, unless it is 0.
+	PathBytes int
 	// ExpandedBytes bounds the total length of the keys and values of YAML, with aliases expanded.
 	ExpandedBytes int
 	// CountIndentation adds to ExpandedBytes an estimate of the indentation, for input that is written as YAML again.
@@ -33,7 +38,7 @@ var (
 	// Request is for the body of a request to the Kubernetes API, and for YAML inside an object. The store takes objects
 	// of 1.5 MiB, so every real object is far below these limits.
 	Request = Limits{
-		Bytes: 3 << 20, Depth: 200, Values: 500_000, ExpandedBytes: 3 << 20, Punctuation: 600_000,
+		Bytes: 3 << 20, Depth: 200, Values: 500_000, PathBytes: 64 << 20, ExpandedBytes: 3 << 20, Punctuation: 600_000,
 		NextStep: "make the object smaller",
 	}
 	// File is for configuration files, kubeconfigs, static pods, Helm values, keys and certificates.
@@ -68,16 +73,6 @@ func (l Limits) CheckSize(size int64) error {
 	return nil
 }
 
-func (l Limits) checkValue(number, depth int) error {
-	if depth > l.Depth {
-		return exceeded("it is nested more than %d levels deep: check its brackets, indentation and YAML aliases", l.Depth)
-	}
-	if number > l.Values {
-		return exceeded("it has more than %d keys and values: %s", l.Values, l.NextStep)
-	}
-	return nil
-}
-
 func formatSize(bytes int) string {
 	switch {
 	case bytes%(1<<20) == 0:
@@ -89,22 +84,24 @@ func formatSize(bytes int) string {
 }
 
 // Counter applies limits to several documents together. The zero value is ready to use.
-type Counter struct{ values, bytes int }
+type Counter struct {
+	shape Shape
+	bytes int
+}
 
 // add counts one key or value. text is empty for a collection.
-func (c *Counter) add(l *Limits, text string, depth int) error {
-	c.values++
-	if err := l.checkValue(c.values, depth); err != nil {
+func (c *Counter) add(l *Limits, text string, at position) error {
+	if err := c.shape.add(l, at); err != nil {
 		return err
 	}
 	c.bytes += len(text)
 	if l.CountIndentation {
 		const wrapDepth = 40 // Once the indentation fills 80 columns, the YAML writer puts each word on a new line.
 		lines := 1 + strings.Count(text, "\n")
-		if depth > wrapDepth {
+		if at.depth > wrapDepth {
 			lines += strings.Count(text, " ")
 		}
-		c.bytes += lines * depth
+		c.bytes += lines * at.depth
 	}
 	if c.bytes > l.ExpandedBytes {
 		return exceeded("it expands to more than %s: use fewer YAML aliases, or %s", formatSize(l.ExpandedBytes), l.NextStep)
@@ -113,26 +110,26 @@ func (c *Counter) add(l *Limits, text string, depth int) error {
 }
 
 // AddDecoded counts a decoded JSON value and everything in it.
-func (c *Counter) AddDecoded(l Limits, value any) error { return c.addDecoded(&l, value, 1) }
+func (c *Counter) AddDecoded(l Limits, value any) error { return c.addDecoded(&l, value, top) }
 
-func (c *Counter) addDecoded(l *Limits, value any, depth int) error {
+func (c *Counter) addDecoded(l *Limits, value any, at position) error {
 	text, _ := value.(string)
-	if err := c.add(l, text, depth); err != nil {
+	if err := c.add(l, text, at); err != nil {
 		return err
 	}
 	switch value := value.(type) {
 	case []any:
 		for _, item := range value {
-			if err := c.addDecoded(l, item, depth+1); err != nil {
+			if err := c.addDecoded(l, item, at.item()); err != nil {
 				return err
 			}
 		}
 	case map[string]any:
 		for key, item := range value {
-			if err := c.add(l, key, depth+1); err != nil {
+			if err := c.add(l, key, at.key()); err != nil {
 				return err
 			}
-			if err := c.addDecoded(l, item, depth+1); err != nil {
+			if err := c.addDecoded(l, item, at.member(len(key))); err != nil {
 				return err
 			}
 		}

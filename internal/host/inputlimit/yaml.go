@@ -46,30 +46,45 @@ func (c *Counter) AddYAML(l Limits, text []byte) error {
 		if err != nil {
 			return checkUnmeasured(text, number)
 		}
-		if err := c.addNode(&l, &document, 0); err != nil {
+		if err := c.addNode(&l, &document, position{}); err != nil {
 			return err
 		}
 	}
 }
 
-func (c *Counter) addNode(l *Limits, node *yamlv3.Node, depth int) error {
+func (c *Counter) addNode(l *Limits, node *yamlv3.Node, at position) error {
 	if node.Alias != nil {
 		node = node.Alias
 	}
 	if node.Kind != yamlv3.DocumentNode {
-		if err := c.add(l, node.Value, depth); err != nil {
+		if err := c.add(l, node.Value, at); err != nil {
 			return err
 		}
 	}
 	if node.Style&yamlv3.TaggedStyle != 0 { // The decoder's errors repeat a tag for each alias.
 		c.bytes += len(node.Tag)
 	}
-	for _, child := range node.Content {
-		if err := c.addNode(l, child, depth+1); err != nil {
+	for i, child := range node.Content {
+		if err := c.addNode(l, child, childPosition(node, i, at)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// childPosition returns the position of parent.Content[i]. Keys and values alternate in a mapping.
+func childPosition(parent *yamlv3.Node, i int, at position) position {
+	switch {
+	case parent.Kind == yamlv3.SequenceNode:
+		return at.item()
+	case i%2 == 0:
+		return at.key()
+	}
+	key := parent.Content[i-1]
+	if key.Alias != nil {
+		key = key.Alias
+	}
+	return at.member(len(key.Value))
 }
 
 // MayHaveAliases reports false for YAML that certainly has no aliases.
@@ -107,14 +122,19 @@ func (l Limits) CheckSyntaxTree(text []byte) error {
 	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) { // The library reads UTF-16.
 		text = textfile.Normalize(text[:len(text)&^1])
 	}
+	if CountPunctuation(text) > l.Punctuation {
+		return exceeded("it is too complex, with more than %d of the characters %q: %s", l.Punctuation, punctuation, l.NextStep)
+	}
+	return checkTagDirectives(text)
+}
+
+// CountPunctuation returns about the highest number of values that YAML can have before its aliases are expanded.
+func CountPunctuation(text []byte) int {
 	count := 0
 	for _, c := range []byte(punctuation) {
 		count += bytes.Count(text, []byte{c})
 	}
-	if count > l.Punctuation {
-		return exceeded("it is too complex, with more than %d of the characters %q: %s", l.Punctuation, punctuation, l.NextStep)
-	}
-	return checkTagDirectives(text)
+	return count
 }
 
 // checkTagDirectives bounds YAML's other abbreviation. The parser copies the prefix of a %TAG directive into each tag
