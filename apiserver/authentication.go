@@ -1,15 +1,8 @@
 package apiserver
 
 import (
-	"bytes"
-	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"log/slog"
-	"os"
 	"path/filepath"
-	"time"
 
 	"sigs.k8s.io/yaml"
 
@@ -71,50 +64,8 @@ func writeAuthentication(s *settings) (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("authentication configuration %s: %w", s.AuthenticationConfig, err)
 	}
-	path := authenticationFile(s)
-	old, err := os.ReadFile(path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("read the previous authentication configuration: %w", err)
-	}
-	if bytes.Equal(old, merged) {
-		return false, nil
-	}
-	// Upstream must never read half a file.
-	next := path + ".new"
-	if err := os.WriteFile(next, merged, 0o600); err != nil {
+	if changed, err = replaceRuntimeFile(authenticationFile(s), merged); err != nil {
 		return false, fmt.Errorf("write authentication configuration: %w", err)
 	}
-	if err := os.Rename(next, path); err != nil {
-		return false, fmt.Errorf("write authentication configuration: %w", err)
-	}
-	return true, nil
-}
-
-// followAuthentication hands changes of the operator's file to upstream until
-// ctx ends. A file that cannot be used is told once, and the one before holds.
-func followAuthentication(ctx context.Context, s *settings) {
-	if s.AuthenticationConfig == "" {
-		return
-	}
-	t := time.NewTicker(s.ReloadInterval)
-	defer t.Stop()
-	told := ""
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
-		changed, err := writeAuthentication(s)
-		switch {
-		case err == nil:
-			told = ""
-			if changed {
-				slog.Info("authentication configuration changed", "file", s.AuthenticationConfig)
-			}
-		case err.Error() != told:
-			told = err.Error()
-			slog.Error("cannot reload the authentication configuration; keeping the previous one", "error", err)
-		}
-	}
+	return changed, nil
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // runtimeFiles are the paths of the configuration that upstream reads.
-type runtimeFiles struct{ authentication, admission, auditPolicy string }
+type runtimeFiles struct{ authentication, authorization, encryption, admission, auditPolicy string }
 
 // writeRuntimeFiles writes the configuration that upstream reads from files and
 // that the operator leaves to us.
@@ -20,6 +20,12 @@ func writeRuntimeFiles(s *settings) (runtimeFiles, error) {
 		return f, err
 	}
 	var err error
+	if f.encryption, err = encryptionCopy(s).create(); err != nil {
+		return f, err
+	}
+	if f.authorization, err = authorizationCopy(s).create(); err != nil {
+		return f, err
+	}
 	if f.admission, err = writeAdmissionConfig(s); err != nil {
 		return f, err
 	}

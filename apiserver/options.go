@@ -64,9 +64,9 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	o.Etcd.StorageConfig.Transport.ServerList = []string{etcdEndpointScheme + s.EtcdSocket}
 	o.Etcd.StorageConfig.CompactionInterval = 0 // done by the backend
 	o.Etcd.SkipHealthEndpoints = true           // readyz asks the store itself
-	o.Etcd.EncryptionProviderConfigFilepath = s.EncryptionConfig
+	o.Etcd.EncryptionProviderConfigFilepath = files.encryption
 	o.Etcd.EncryptionProviderConfigAutomaticReload = s.EncryptionConfig != ""
-	encryptioncontroller.EncryptionConfigFileChangePollDuration = s.ReloadInterval
+	encryptioncontroller.EncryptionConfigFileChangePollDuration = s.ReloadInterval / 2
 
 	o.Authentication.AuthenticationConfigFile = files.authentication
 	o.Authentication.WebHook.ConfigFile = s.AuthenticationWebhook
@@ -88,7 +88,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	o.Authentication.ServiceAccounts.ExternalPublicKeysGetter = keys
 	o.ServiceAccountIssuer = keys
 	if s.AuthorizationConfig != "" {
-		o.Authorization.AuthorizationConfigurationFile = s.AuthorizationConfig
+		o.Authorization.AuthorizationConfigurationFile = files.authorization
 	} else {
 		o.Authorization.Modes = []string{"Node", "RBAC"}
 	}

@@ -322,7 +322,7 @@ func (s *Server) run(ctx context.Context) error {
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { s.backend.Run(background, max(s.settings.Compaction, 0)) })
-	wg.Go(func() { followAuthentication(background, s.settings) })
+	wg.Go(func() { followFiles(background, s.settings) })
 	wg.Go(func() { s.gate.run(background) })
 	defer wg.Wait()
 	defer stop()

@@ -41,6 +41,8 @@ var (
 		"time-sync.disabled":  "the operator's setting",
 		"raft.db":             "migrated from builds before the first release",
 		"authentication.yaml": "a temporary file of the API server",
+		"authorization.yaml":  "a temporary file of the API server",
+		"encryption.yaml":     "a temporary file of the API server",
 		"audit-policy.yaml":   "a temporary file of the API server",
 		"apiserver":           "the directory of those temporary files",
 		"etcd.sock":           "a socket",
