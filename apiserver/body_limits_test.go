@@ -9,10 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	corev1 "k8s.io/api/core/v1"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	apiextensions "k8s.io/apiextensions-apiserver/pkg/client/clientset/clientset"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	cbor "k8s.io/apimachinery/pkg/runtime/serializer/cbor/direct"
 	"k8s.io/client-go/rest"
 	"pgregory.net/rapid"
 
@@ -39,7 +42,10 @@ func newBodySender(t *testing.T) bodySender {
 
 func (s bodySender) send(t rapid.TB, method, path, contentType string, body io.Reader) (status int, response []byte) {
 	t.Helper()
-	request, err := http.NewRequest(method, s.host+path+"?dryRun=All&fieldManager=test", body)
+	if !strings.Contains(path, "?") {
+		path += "?dryRun=All&fieldManager=test"
+	}
+	request, err := http.NewRequest(method, s.host+path, body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +73,17 @@ spec:
   group: limits.example.com
   scope: Cluster
   names: {plural: gadgets, kind: Gadget}
-  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]`), metav1.CreateOptions{})
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec: &part {type: object, x-kubernetes-preserve-unknown-fields: true, properties: {numbers: {type: array, items: {type: integer}}}}
+          status: *part`), metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,6 +91,10 @@ spec:
 		if err := crds.Delete(context.WithoutCancel(ctx), crd.Name, metav1.DeleteOptions{}); err != nil {
 			t.Error(err)
 		}
+		poll.Until(t, within, "the CRD is gone", func() bool {
+			_, err := crds.Get(context.WithoutCancel(ctx), crd.Name, metav1.GetOptions{})
+			return apierrors.IsNotFound(err)
+		})
 	})
 	poll.UntilNoError(t, within, "the custom resource is served", func() error {
 		if status, _ := s.send(t, http.MethodGet, limitedResources, "", nil); status != http.StatusOK {
@@ -86,7 +106,7 @@ spec:
 
 // drawBodyPastALimit returns a body, and a part of the message that refuses it.
 func drawBodyPastALimit(t *rapid.T, isYAML bool) (body, want string) {
-	shapes := []string{"nesting", "values"}
+	shapes := []string{"nesting", "values", "paths"}
 	if isYAML {
 		shapes = append(shapes, "aliases", "merges", "later document", "tags")
 	}
@@ -95,7 +115,9 @@ func drawBodyPastALimit(t *rapid.T, isYAML bool) (body, want string) {
 	case "nesting":
 		return strings.Repeat(`{"a":`, count) + "1" + strings.Repeat("}", count), "levels deep"
 	case "values":
-		return `{"a":[` + strings.Repeat("{},", 500_000) + "{}]}", "keys and values"
+		return `{` + strings.Repeat(`"a":0,`, 250_000) + `"a":0}`, "keys and values"
+	case "paths":
+		return strings.Repeat(`{"`+long[:1000]+`": `, 100) + "[" + repeated(5*count, "0") + "]" + strings.Repeat("}", 100), "the paths"
 	case "aliases":
 		return "a: &a " + long + "\nb: [" + strings.Repeat("*a,", count) + "]", testyaml.Expands
 	case "merges":
@@ -148,6 +170,78 @@ func TestProperty_RequestBodyPastALimitIsRefusedBeforeDecoding(t *testing.T) {
 		if allowed := testalloc.Allowance(64 << 20); allocated > allowed {
 			t.Fatalf("got %d MiB of allocations, want at most %d MiB", allocated>>20, allowed>>20)
 		}
+	})
+}
+
+func protobufField(number protowire.Number, content string) string {
+	return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), content))
+}
+
+func protobufPod(spec string) string {
+	return "k8s\x00" + protobufField(1, protobufField(1, "v1")+protobufField(2, "Pod")) + protobufField(2, protobufField(2, spec))
+}
+
+// drawCostlyPod returns a small pod that would decode to far more than its size, and a part of the message that refuses it.
+func drawCostlyPod(t *rapid.T, contentType string) (body, want string) {
+	isProtobuf, want := strings.Contains(contentType, "protobuf"), "items together"
+	var containers string
+	if rapid.Bool().Draw(t, "many items") {
+		count := rapid.IntRange(50_001, 120_000).Draw(t, "containers")
+		if isProtobuf {
+			return protobufPod(strings.Repeat(protobufField(2, ""), count)), want
+		}
+		containers = repeated(count, rapid.SampledFrom([]string{"{}", "null", "0"}).Draw(t, "container"))
+	} else {
+		want = "exponent"
+		quantity := rapid.StringMatching(` ?[+-]?[1-9](\.5)?([eE][+-]?[1-9][0-9]{3,5}|0{1000}Ki)`).Draw(t, "quantity")
+		if isProtobuf {
+			limit := protobufField(1, "cpu") + protobufField(2, protobufField(1, quantity))
+			return protobufPod(protobufField(2, protobufField(8, protobufField(1, limit)))), want
+		}
+		if rapid.Bool().Draw(t, "escaped") {
+			quantity = fmt.Sprintf(`\u%04x%s`, quantity[0], quantity[1:])
+		}
+		containers = `{"name":"a","resources":{"limits":{"cpu":"` + quantity + `"}}}`
+	}
+	body = podWith("a", `"containers":[`+containers+`]`)
+	switch {
+	case strings.Contains(contentType, "yaml"):
+		return "# This is not JSON.\n" + body, want
+	case strings.Contains(contentType, "cbor"):
+		var decoded map[string]any
+		if err := json.Unmarshal([]byte(body), &decoded); err != nil {
+			t.Fatal(err)
+		}
+		encoded, err := cbor.Marshal(decoded)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(encoded), want
+	}
+	return body, want
+}
+
+func TestProperty_RequestBodyThatDecodesToFarMoreIsRefused(t *testing.T) {
+	s := newBodySender(t)
+	installLimitedObjects(t, s)
+	wholeTypes := []string{"application/json", "application/yaml", "application/cbor", "application/vnd.kubernetes.protobuf"}
+	patchTypes := []string{mergePatch, "application/strategic-merge-patch+json", "application/apply-patch+yaml", "application/apply-patch+cbor"}
+	routes := []limitedRequest{
+		{method: http.MethodPost, path: limitedNamespace + "pods"},
+		{method: http.MethodPost, path: "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"},
+		{method: http.MethodPost, path: "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"},
+		{method: http.MethodPut, path: limitedNamespace + "pods/a/status"},
+		{method: http.MethodPatch, path: limitedNamespace + "pods/a"},
+		{method: http.MethodDelete, path: limitedResources + "/a"},
+	}
+	property.Check(t, 60, func(t *rapid.T) {
+		r, contentTypes := rapid.SampledFrom(routes).Draw(t, "route"), wholeTypes
+		if r.method == http.MethodPatch {
+			contentTypes = patchTypes
+		}
+		r.contentType, r.wantStatus, r.maxMiB = rapid.SampledFrom(contentTypes).Draw(t, "content type"), http.StatusRequestEntityTooLarge, 64
+		r.body, r.wantText = drawCostlyPod(t, r.contentType)
+		s.check(t, r)
 	})
 }
 

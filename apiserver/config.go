@@ -108,6 +108,8 @@ type Config struct {
 	ObservePrerelease func(resource schema.GroupVersionResource, user string)
 	// DefersWrite reports whether external clients must retry their writes to a resource later. It may be nil.
 	DefersWrite func(schema.GroupVersionResource) bool
+	// CheckServed returns the reason for which every request for a resource must be refused, or nil. It may be nil.
+	CheckServed func(schema.GroupResource) error
 
 	// PodEvictionWait is how long the pods of a node that is not ready or not
 	// reachable stay bound to it when they say nothing else by a toleration, in

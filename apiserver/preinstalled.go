@@ -17,6 +17,7 @@ import (
 	"k8s.io/apiserver/pkg/endpoints/responsewriter"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
+	"github.com/tripod-cluster/tripod/apiserver/internal/requestlimits"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
@@ -60,7 +61,7 @@ func (p *preinstalledCRDs) filter(next http.Handler) http.Handler {
 // convertCreateToUpdate returns the update that replaces a preinstalled CRD, or nil. In that case r can still be served, and its
 // handler reports whatever is wrong with it.
 func (p *preinstalledCRDs) convertCreateToUpdate(r *http.Request, info request.RequestInfo) *http.Request {
-	body, complete := peekBody(r, p.config.MaxRequestBodyBytes)
+	body, complete := requestlimits.PeekBody(r, p.config.MaxRequestBodyBytes)
 	if !complete {
 		return nil
 	}

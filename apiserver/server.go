@@ -126,11 +126,13 @@ func (s *Server) build() error {
 	}
 	rejectRevokedAdmins(front, config.KubeAPIs.ControlPlane.Generic, s.settings.Store)
 	usage := newMetricsAPI(config)
+	if err := s.limitRequests(config); err != nil { // This precedes every filter that reads a body.
+		return err
+	}
 	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
 		return fmt.Errorf("client of CRDs: %w", err)
 	}
 	installObservers(s.settings, front, s.generic, &config.ApiExtensions.GenericConfig.Config)
-	limitRequestBodies(front)
 	inside(front, splice.Middleware)
 	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)

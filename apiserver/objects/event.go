@@ -2,6 +2,7 @@ package objects
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"strings"
 
@@ -10,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/tripod-cluster/tripod/apiserver/internal/requestmemory"
 )
 
 // eventObject wraps a version as the object of a watch event. Upstream's encoders call CacheEncode twice: for the whole
@@ -19,6 +22,8 @@ type eventObject struct {
 	v *version
 	// isInitialEvent is true for the initial events of a watch, which the next client will request too.
 	isInitialEvent bool
+	// clientWatch is the context of an external client's watch, or nil.
+	clientWatch context.Context
 }
 
 var _ runtime.CacheableObject = (*eventObject)(nil)
@@ -36,7 +41,14 @@ func (e *eventObject) CacheEncode(id runtime.Identifier, encode func(runtime.Obj
 	switch {
 	case !strings.HasPrefix(name, watchEncoderID):
 		return e.encodeObject(name, encode, w)
-	case strings.Contains(name, tableEncoderID): // tables cannot be shared: they contain ages, and only the first has column names
+	case e.clientWatch == nil:
+		return e.writeEvent(name, encode, w)
+	}
+	return requestmemory.SendEvent(e.clientWatch, e.v.stored.ValueLen(), func() error { return e.writeEvent(name, encode, w) })
+}
+
+func (e *eventObject) writeEvent(name string, encode func(runtime.Object, io.Writer) error, w io.Writer) error {
+	if strings.Contains(name, tableEncoderID) { // tables cannot be shared: they contain ages, and only the first has column names
 		return encode(e, w)
 	}
 	f, err := e.v.representation(name, func(f *representation) error {

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apiserver/pkg/endpoints/request"
 	"k8s.io/apiserver/pkg/storage"
 
+	"github.com/tripod-cluster/tripod/apiserver/internal/requestmemory"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 	"github.com/tripod-cluster/tripod/store"
@@ -134,6 +135,7 @@ func (r *Resource) cachedExistingObject(key string) runtime.Object {
 }
 
 func (r *Resource) GuaranteedUpdate(ctx context.Context, key string, into runtime.Object, ignoreNotFound bool, pre *storage.Preconditions, update storage.UpdateFunc, _ runtime.Object) error {
+	defer requestmemory.Hold(ctx)()
 	return r.Interface.GuaranteedUpdate(ctx, key, into, ignoreNotFound, pre, update, r.cachedExistingObject(key))
 }
 
@@ -181,7 +183,11 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 		return err
 	}
 	r.metrics.recordList(scan.usedIndex, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
-	if len(selected) > 0 && r.canEncodeItems(selected) && splice.SetItems(ctx, r.c.Name, listItems{r, selected}) {
+	isStreamed := len(selected) > 0 && r.canEncodeItems(selected) && splice.SetItems(ctx, r.c.Name, listItems{r, selected})
+	if err := reserveList(ctx, selected, isStreamed); err != nil {
+		return err
+	}
+	if isStreamed {
 		selected = nil
 	}
 	if err := r.setListItems(ctx, list, selected); err != nil {

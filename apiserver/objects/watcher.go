@@ -328,7 +328,11 @@ func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial
 		return w.send(kind, o)
 	}
 	if !backlog || !v.needsDecorator() {
-		return w.send(kind, &eventObject{r: w.r, v: v, isInitialEvent: initial && w.externalClient})
+		event := &eventObject{r: w.r, v: v}
+		if w.externalClient {
+			event.isInitialEvent, event.clientWatch = initial, w.ctx
+		}
+		return w.send(kind, event)
 	}
 	// A registry's decorator only changes objects that were written long ago, so upstream skips it for live events too.
 	f, err := w.r.decodedRepresentation(v)

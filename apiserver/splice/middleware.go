@@ -63,14 +63,19 @@ func Middleware(next http.Handler) http.Handler {
 	})
 }
 
+// MayBeIndented reports whether upstream may indent a JSON response to r.
+func MayBeIndented(r *http.Request) bool {
+	agent := r.UserAgent()
+	return strings.Contains(r.URL.RawQuery, "pretty") && r.URL.Query().Has("pretty") ||
+		strings.HasPrefix(agent, "curl") || strings.HasPrefix(agent, "Wget") || strings.HasPrefix(agent, "Mozilla/5.0")
+}
+
 // canSplice reports whether the form of the items is known in every response that r may get.
 func canSplice(r *http.Request) bool {
 	if a := audit.AuditContextFrom(r.Context()); a.Enabled() && a.GetEventLevel().GreaterOrEqual(auditapi.LevelRequestResponse) {
 		return false
 	}
-	// Upstream indents the response for these clients.
-	agent := r.UserAgent()
-	if r.URL.Query().Has("pretty") || strings.HasPrefix(agent, "curl") || strings.HasPrefix(agent, "Wget") || strings.HasPrefix(agent, "Mozilla/5.0") {
+	if MayBeIndented(r) {
 		return false
 	}
 	if requestedConversion(r) != "" {

@@ -86,6 +86,7 @@ type Backend struct {
 	leader           *leaderWatch
 	budget           *objects.Budget
 	schemes          []*runtime.Scheme
+	keyPrefixes      sync.Map // schema.GroupResource to string
 }
 
 // New makes a Backend. It starts nothing; Run does the periodic work.

@@ -52,6 +52,9 @@ func (d *direct) List(ctx context.Context, prefix string, o kubernetes.ListOptio
 	if err != nil {
 		return kubernetes.ListResponse{}, asStatus(ctx, err, false)
 	}
+	if err := reserveList(ctx, resp); err != nil {
+		return kubernetes.ListResponse{}, err
+	}
 	return kubernetes.ListResponse{Kvs: resp.Kvs, Count: resp.Count, Revision: resp.Header.Revision}, nil
 }
 

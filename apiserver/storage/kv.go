@@ -3,7 +3,6 @@ package storage
 import (
 	"context"
 	"io"
-	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -12,8 +11,11 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// streamChunk is the number of keys in one message of a streamed range.
-const streamChunk = 1000
+// One message of a streamed range ends at streamChunk keys or streamChunkBytes.
+const (
+	streamChunk      = 1000
+	streamChunkBytes = 1 << 20
+)
 
 // kvClient is etcd's KV service without a server: clientv3 turns options into
 // the requests of the API, and these are answered here.
@@ -73,8 +75,11 @@ func (s *rangeStream) Recv() (*pb.RangeStreamResponse, error) {
 	if s.done {
 		return nil, io.EOF
 	}
-	out, last := s.cursor.Next(streamChunk, math.MaxInt)
+	out, last := s.cursor.Next(streamChunk, streamChunkBytes)
 	s.done = last
+	if err := reserveList(s.ctx, out); err != nil {
+		return nil, err
+	}
 	return &pb.RangeStreamResponse{RangeResponse: out}, nil
 }
 

@@ -60,6 +60,7 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 		triggers kstorage.IndexerFuncs,
 		_ *cache.Indexers,
 	) (kstorage.Interface, factory.DestroyFunc, error) {
+		b.keyPrefixes.Store(c.GroupResource, path.Join("/", c.Prefix, prefix))
 		raw, destroy, err := b.Storage(c, newFunc, newListFunc, prefix)
 		if err != nil || !withCache {
 			return raw, destroy, err

@@ -23,7 +23,7 @@ var (
 	everythingOfK8s     = []string{"k8s.io/...", "sigs.k8s.io/..."}
 	nothing             = []string{}
 	// behindHostAPI is what internal/hostapi brings with it, through its input limits.
-	behindHostAPI = []string{"go.yaml.in/yaml/..."}
+	behindHostAPI = []string{"go.yaml.in/yaml/...", "google.golang.org/protobuf/encoding/protowire"}
 )
 
 // utilities may be imported without an entry in rooms by every package that is not isolated.
@@ -60,10 +60,10 @@ var rooms = []room{
 	{pkgs: []string{"etcdapi"}, own: []string{"store", "backup/etcddb"}, never: everythingOfK8s, why: "etcdapi is a front door of the store, beside apiserver"},
 
 	{pkgs: []string{"apiserver/inprocess", "apiserver/splice"}, why: "they know HTTP, and nothing of the store"},
-	{pkgs: []string{"apiserver/objects"}, own: []string{"internal/auth/controllerauth", "apiserver/splice", "store"}, test: []string{"apiserver/..."}, why: "lists and watches are made of the store's bytes"},
-	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/objects", "internal/heap", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
+	{pkgs: []string{"apiserver/objects"}, own: []string{"internal/auth/controllerauth", "apiserver/internal/requestmemory", "apiserver/splice", "store"}, test: []string{"apiserver/..."}, why: "lists and watches are made of the store's bytes"},
+	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/internal/requestmemory", "apiserver/objects", "internal/heap", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"apiserver/internal/restoredclaims"}, own: []string{"internal/auth/controllerauth", "internal/sitebackup", "internal/sitebackup/restoreclaim"}, why: "it recognizes restored PVCs, and knows nothing of the store"},
-	{pkgs: []string{"apiserver/internal/..."}, own: []string{"internal/nodefeed", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
+	{pkgs: []string{"apiserver/internal/..."}, own: []string{"apiserver/internal/requestlimits", "apiserver/internal/requestmemory", "apiserver/splice", "internal/nodefeed", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
 	{pkgs: []string{"apiserver"}, own: []string{"internal/heap", "internal/security/auditpolicy", "internal/nodefeed", "internal/sitebackup", "internal/peerapi", "internal/fencing", "internal/security/podsecurity", "internal/diagnostics/evidence", "internal/auth/controllerauth", "internal/security", "internal/records", "internal/auth/admincredential", "announce/pool", "apiserver/...", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"internal/sitebackup/restoreclaim", "internal/power/machine", "etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
