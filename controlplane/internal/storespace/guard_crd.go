@@ -38,7 +38,10 @@ type crdCosts struct {
 	byKey map[string]revisionCost
 }
 
-type revisionCost struct{ revision, bytes int64 }
+type revisionCost struct {
+	revision, bytes int64
+	isTerminating   bool
+}
 
 // refresh returns the total cost. The caller holds mu.
 func (c *crdCosts) refresh(s *store.Store) (total int64, err error) {
@@ -46,7 +49,8 @@ func (c *crdCosts) refresh(s *store.Store) (total int64, err error) {
 	err = s.Scan([]byte(crdKey+"/"), []byte(crdKey+"0"), 0, func(v *store.Version) bool {
 		cost := c.byKey[v.Key()]
 		if cost.revision != v.ModRevision() {
-			cost = revisionCost{v.ModRevision(), crdCost(v.Value())}
+			value := v.Value()
+			cost = revisionCost{revision: v.ModRevision(), bytes: crdCost(value), isTerminating: bytes.Contains(value, []byte(`"deletionTimestamp":"`))}
 		}
 		current[v.Key()] = cost
 		total += cost.bytes
@@ -59,6 +63,10 @@ func (c *crdCosts) refresh(s *store.Store) (total int64, err error) {
 // crdWarnings reports CRDs that were stored under a higher limit, for example before a restore on smaller hosts. The heap
 // does not show their cost until they are used.
 func (m *MemoryMonitor) crdWarnings(u usage) []health.Warning {
+	unserved := ""
+	if count := len(m.unservedCRDs()); count > 0 {
+		unserved = fmt.Sprintf(", so peer %s does not serve the %d largest", m.Name, count)
+	}
 	m.crds.mu.Lock()
 	defer m.crds.mu.Unlock()
 	total, err := m.crds.refresh(m.Store)
@@ -66,8 +74,8 @@ func (m *MemoryMonitor) crdWarnings(u usage) []health.Warning {
 		return nil
 	}
 	return []health.Warning{health.Newf(health.PeerMemoryLow, u.smallestPeer,
-		"the stored CRDs may need up to %d MiB, and the limit is %d MiB, half of the memory of peer %s: "+
-			"give the peers more memory, or delete unused CRDs one at a time", total>>20, u.memoryLimit()>>20, u.smallestPeer)}
+		"the stored CRDs may need up to %d MiB, and the limit is %d MiB, half of the memory of peer %s%s: "+
+			"give the peers more memory, or delete unused CRDs one at a time", total>>20, u.memoryLimit()>>20, u.smallestPeer, unserved)}
 }
 
 // definesCRD reports whether a client's request can create a CRD or change its schema.

@@ -2,11 +2,15 @@ package storespace
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
 const crdResourceName = crdResource + "." + crdGroup
@@ -68,4 +72,38 @@ func TestMemoryMonitor_WarnsOfStoredCRDsBeyondTheLimit(t *testing.T) {
 	if got := p.Memory.Warnings(); len(got) != 1 || !strings.Contains(got[0].Message, "stored CRDs") {
 		t.Errorf("got %v with 1 GiB, want a warning about the CRDs", got)
 	}
+}
+
+func TestMemoryMonitor_DoesNotServeCRDsBeyondTheMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestPeer(100)
+		p.capacity = 1 << 30
+		for i, fields := range []int{100_000, 120_000, 10, 110_000} { // Two of the large ones fit.
+			must(t, p.Memory.Store.Apply(putOfCRD(i, fields, 2)).Err)
+		}
+		wantUnserved := func(want ...string) {
+			t.Helper()
+			var got []string
+			for _, name := range []string{"0", "1", "2", "3", "pods"} {
+				if p.Memory.CheckServed(schema.GroupResource{Resource: name}) != nil {
+					got = append(got, name)
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("got the unserved CRDs %v, want %v", got, want)
+			}
+			<-time.After(unservedMaxAge)
+		}
+		wantUnserved("1")
+		if got := p.Memory.Warnings(); len(got) != 1 || !strings.Contains(got[0].Message, "does not serve the 1 largest") {
+			t.Errorf("got %v, want a warning about the unserved CRD", got)
+		}
+		terminating := putOfCRD(1, 120_000, 2)
+		terminating.Put.Value = append(terminating.Put.Value, `"deletionTimestamp":"`...)
+		must(t, p.Memory.Store.Apply(terminating).Err)
+		<-time.After(unservedMaxAge)
+		wantUnserved("3")
+		must(t, p.Memory.Store.Apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: terminating.Put.Key}}).Err)
+		wantUnserved()
+	})
 }

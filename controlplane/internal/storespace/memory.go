@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -47,7 +48,8 @@ type MemoryMonitor struct {
 	Status  func(context.Context) raftfsm.Status
 	Log     *slog.Logger
 
-	crds crdCosts // not the Guard's, which is locked during a write
+	crds     crdCosts // not the Guard's, which is locked during a write
+	unserved atomic.Pointer[unservedCRDs]
 
 	mu     sync.Mutex
 	others map[raftfsm.PeerID]peerMemory
