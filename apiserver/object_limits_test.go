@@ -101,7 +101,8 @@ func TestValidation_ErrorsAreCutForEveryKind(t *testing.T) {
 	kinds := 0
 	for _, group := range groups {
 		for _, resource := range group.APIResources {
-			if !slices.Contains(resource.Verbs, "create") || !slices.Contains(resource.Verbs, "watch") || strings.Contains(group.GroupVersion, "example") {
+			if !slices.Contains(resource.Verbs, "create") || !slices.Contains(resource.Verbs, "watch") ||
+				strings.Contains(group.GroupVersion, "example") {
 				continue
 			}
 			path := "/apis/" + group.GroupVersion + "/"
@@ -111,7 +112,8 @@ func TestValidation_ErrorsAreCutForEveryKind(t *testing.T) {
 			if resource.Namespaced {
 				path += "namespaces/limits/"
 			}
-			body := fmt.Sprintf(`{"apiVersion":%q,"kind":%q,"metadata":{"name":"b","labels":{%s}}}`, group.GroupVersion, resource.Kind, repeated(600, `"!#":""`))
+			body := fmt.Sprintf(`{"apiVersion":%q,"kind":%q,"metadata":{"name":"b","labels":{%s}}}`,
+				group.GroupVersion, resource.Kind, repeated(600, `"!#":""`))
 			status, response := s.send(t, http.MethodPost, path+resource.Name, "application/json", strings.NewReader(body))
 			var answer metav1.Status
 			if err := json.Unmarshal(response, &answer); err != nil || status != http.StatusUnprocessableEntity || len(answer.Details.Causes) > 101 {
@@ -139,11 +141,23 @@ func TestProperty_ManyValidationErrorsAreCut(t *testing.T) {
 		{method: http.MethodPost, path: limitedNamespace + "pods", body: podWith("b", `"tolerations":[%s]`), element: `{"key":"!#"}`},
 		{method: http.MethodPost, path: limitedResources, body: gadgetWith("b", `{"numbers":[%s]}`), element: `"#"`},
 		{method: http.MethodPatch, path: limitedResources + "/a/status", body: `{"status":{"numbers":[%s]}}`, element: `"#"`},
-		{method: http.MethodPatch, path: deployment, body: `{"spec":{"selector":{"matchExpressions":[{"key":"a","operator":"In","values":[%s]}]}}}`, element: `"!#"`},
+		{
+			method: http.MethodPatch, path: deployment,
+			body: `{"spec":{"selector":{"matchExpressions":[{"key":"a","operator":"In","values":[%s]}]}}}`, element: `"!#"`,
+		},
 		{method: http.MethodPatch, path: limitedNamespace + "pods/a/status", body: `{"status":{"conditions":[%s]}}`, element: `{"type":"!#"}`},
-		{method: http.MethodPatch, path: limitedNamespace + "pods/a/ephemeralcontainers", body: `{"spec":{"ephemeralContainers":[%s]}}`, element: `{"name":"!#"}`},
-		{method: http.MethodPatch, path: limitedNamespace + "pods/a/resize", body: `{"spec":{"containers":[{"name":"a","resources":{"limits":{%s}}}]}}`, element: `"!#":1`},
-		{method: http.MethodPut, path: limitedNamespace + "finalize", body: `{"metadata":{"name":"limits"},"spec":{"finalizers":[%s]}}`, element: `"!#"`},
+		{
+			method: http.MethodPatch, path: limitedNamespace + "pods/a/ephemeralcontainers",
+			body: `{"spec":{"ephemeralContainers":[%s]}}`, element: `{"name":"!#"}`,
+		},
+		{
+			method: http.MethodPatch, path: limitedNamespace + "pods/a/resize",
+			body: `{"spec":{"containers":[{"name":"a","resources":{"limits":{%s}}}]}}`, element: `"!#":1`,
+		},
+		{
+			method: http.MethodPut, path: limitedNamespace + "finalize",
+			body: `{"metadata":{"name":"limits"},"spec":{"finalizers":[%s]}}`, element: `"!#"`,
+		},
 		{method: http.MethodPatch, path: crd + "/status", body: `{"status":{"acceptedNames":{"shortNames":[%s]}}}`, element: `"!#"`},
 		{method: http.MethodPatch, path: deployment + "/status", body: `{"metadata":{"annotations":{%s}}}`, element: badKey},
 	}
@@ -192,20 +206,25 @@ func TestObjectLimits(t *testing.T) {
 	deepPath := strings.Repeat("/a", 120)
 	rule := strings.ReplaceAll(`{"verbs":[*],"apiGroups":[*],"resources":[*],"resourceNames":[*]}`, "*", repeated(20, `"a#"`))
 	for name, r := range map[string]limitedRequest{
-		"few errors":        post(limitedNamespace+"configmaps", `{"metadata":{"name":"b"},"data":{"!":"",`+repeated(3000, `"#":""`)+`}}`, 422, `is invalid: data[!]`),
-		"many valid keys":   post(limitedNamespace+"configmaps", `{"metadata":{"name":"b"},"data":{`+repeated(3000, `"#":""`)+`}}`, 201, `"2999"`),
+		"few errors": post(limitedNamespace+"configmaps", `{"metadata":{"name":"b"},"data":{"!":"",`+repeated(3000, `"#":""`)+`}}`,
+			422, `is invalid: data[!]`),
+		"many valid keys": post(limitedNamespace+"configmaps", `{"metadata":{"name":"b"},"data":{`+repeated(3000, `"#":""`)+`}}`,
+			201, `"2999"`),
 		"many valid items":  post(limitedResources, gadgetWith("b", `{"numbers":[`+repeated(6000, "#")+`]}`), 201, "5999"),
 		"many schema error": post(limitedResources, gadgetWith("b", `{"numbers":[`+repeated(30_000, `""`)+`]}`), 422, "at least"),
 		"long merged list":  post(pods, podWith("b", `"containers":[{"env":[`+repeated(10_001, `{"name":"#"}`)+`]}]`), refused, "10000 items"),
-		"role":              post("/apis/rbac.authorization.k8s.io/v1/namespaces/limits/roles", `{"metadata":{"name":"b"},"rules":[`+rule+`]}`, refused, "combinations"),
-		"binding":           post(pods+"/a/binding", `{"metadata":{"name":"a","labels":{`+repeated(2000, `"!#":""`)+`}}}`, refused, "map entries"),
+		"role": post("/apis/rbac.authorization.k8s.io/v1/namespaces/limits/roles", `{"metadata":{"name":"b"},"rules":[`+rule+`]}`,
+			refused, "combinations"),
+		"binding": post(pods+"/a/binding", `{"metadata":{"name":"a","labels":{`+repeated(2000, `"!#":""`)+`}}}`,
+			refused, "map entries"),
 		"review": post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
 			`{"spec":{"resourceAttributes":{"labelSelector":{"requirements":[`+repeated(2000, "{}")+`]}}}}`, refused, "map entries"),
 		"review with many groups": post("/apis/authorization.k8s.io/v1/subjectaccessreviews",
 			`{"spec":{"resourceAttributes":{},"groups":[`+repeated(2000, `"#"`)+`]}}`, 201, "allowed"),
 		"event": post(limitedNamespace+"events",
 			`{"metadata":{"name":"b"},"involvedObject":{"namespace":"limits"},"message":"`+strings.Repeat("x", 70_000)+`"}`, refused, "of text"),
-		"scale":            patch(deployment+"/scale", `{"op":"add","path":"/metadata/labels","value":{`+repeated(2000, `"!#":""`)+`}}`, refused, "map entries"),
+		"scale": patch(deployment+"/scale", `{"op":"add","path":"/metadata/labels","value":{`+repeated(2000, `"!#":""`)+`}}`,
+			refused, "map entries"),
 		"invalid selector": list(repeated(2000, "-#"), 400, "invalid values"),
 		"valid selector":   list(repeated(2000, "#"), 200, "ConfigMapList"),
 		"doubling copies": patch(gadget, `{"op":"add","path":"/spec/a","value":[`+repeated(100, "{}")+`]},`+
@@ -214,10 +233,13 @@ func TestObjectLimits(t *testing.T) {
 			refused, "levels deep"),
 		"nesting moves": patch(gadget, repeated(20, `{"op":"add","path":"/t","value":`+nested+`},{"op":"move","from":"/spec","path":"/t`+deepPath+`"},`+
 			`{"op":"move","from":"/t","path":"/spec"}`), refused, "the patch nests"),
-		"added quantity":  patch(deployment, `{"op":"add","path":"`+container+`/resources/limits","value":{"cpu":"1e-2000000"}}`, refused, "exponent"),
-		"moved to limits": patch(deployment, `{"op":"copy","from":"`+container+`/env/0/value","path":"`+container+`/resources/limits/cpu"}`, 400, "only quantities"),
-		"copied limits":   patch(deployment, `{"op":"copy","from":"`+container+`/resources/limits","path":"`+container+`/resources/requests"}`, 200, "requests"),
-		"number as text":  patch(deployment, `{"op":"add","path":"`+container+`/env/0/value","value":"12e45678"}`, 200, "12e45678"),
+		"added quantity": patch(deployment, `{"op":"add","path":"`+container+`/resources/limits","value":{"cpu":"1e-2000000"}}`,
+			refused, "exponent"),
+		"moved to limits": patch(deployment, `{"op":"copy","from":"`+container+`/env/0/value","path":"`+container+`/resources/limits/cpu"}`,
+			400, "only quantities"),
+		"copied limits": patch(deployment, `{"op":"copy","from":"`+container+`/resources/limits","path":"`+container+`/resources/requests"}`,
+			200, "requests"),
+		"number as text": patch(deployment, `{"op":"add","path":"`+container+`/env/0/value","value":"12e45678"}`, 200, "12e45678"),
 	} {
 		t.Run(name, func(t *testing.T) { s.check(t, r) })
 	}

@@ -60,7 +60,9 @@ func (p Plugin) strategiesOf(a admission.Attributes, o admission.ObjectInterface
 }
 
 // deriveStrategy calls a constructor whose parameter has an unexported type.
-func deriveStrategy[Parent any, Derived rest.RESTUpdateStrategy](derive func(Parent) Derived, parent rest.RESTUpdateStrategy) rest.RESTUpdateStrategy {
+func deriveStrategy[Parent any, Derived rest.RESTUpdateStrategy](
+	derive func(Parent) Derived, parent rest.RESTUpdateStrategy,
+) rest.RESTUpdateStrategy {
 	typed, ok := parent.(Parent)
 	if !ok {
 		return nil
