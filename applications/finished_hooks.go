@@ -49,8 +49,8 @@ func (reached reachedPhases) writeTo(record *v1.Secret) {
 // again, and reports whether it changed the record. latest is the record before the restore, or nil if it was deleted.
 func KeepFinishedHooks(restored, latest *v1.Secret) bool {
 	old := decodeRecord(restored)
-	if old == nil || old.release.Deployed == nil && len(old.Objects) == 0 {
-		return false // The installation starts again with new volumes, which need its hooks.
+	if old == nil || old.installsAgain() {
+		return false
 	}
 	reached, last := readReachedPhases(latest), old.release.Operation
 	if latest == nil {

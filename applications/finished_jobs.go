@@ -32,8 +32,8 @@ func KeepFinishedJobs(restored, latest *v1.Secret, jobExists func(name string) b
 		return false
 	}
 	old, current := decodeRecord(restored), decodeRecord(latest)
-	if old == nil || current == nil || old.release.Deployed == nil && len(old.Objects) == 0 {
-		return false // The installation starts again with new volumes, which need its Jobs.
+	if old == nil || current == nil || old.installsAgain() {
+		return false
 	}
 	jobs := readFinishedJobs(latest)
 	deleted := slices.DeleteFunc(slices.Clone(current.Objects), func(ref Ref) bool {

@@ -30,6 +30,8 @@ type hookRun struct {
 	// TTL is a Job's ttlSecondsAfterFinished. It is set at the cleanup, so that the Job cannot vanish before its outcome is stored.
 	TTL       *int64 `json:"ttl,omitempty"`
 	Succeeded bool   `json:"succeeded,omitempty"`
+	// Held reports that the hook waits for the operator after a restore. Deleting its object then skips it.
+	Held bool `json:"held,omitempty"`
 }
 
 // runsToCompletion reports whether Helm waits for a hook of this kind. Any other hook has succeeded once it exists.
@@ -114,7 +116,7 @@ func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObj
 		}
 		r.Log.Info("started a hook", "application", r.record.Name, "event", op.hookEvent(), "object", run.String())
 	}
-	run.UID, run.Succeeded = live.GetUID(), !runsToCompletion(run.Ref)
+	run.UID, run.Succeeded, run.Held = live.GetUID(), !runsToCompletion(run.Ref), isHeld(live)
 	op.Hooks = append(op.Hooks, run)
 	r.attempt.waitingFor = "" // The timeout starts now, even if the last hook had the same name.
 	return r.saveRecord(ctx)
@@ -131,9 +133,17 @@ func (r *reconciler) awaitHook(ctx context.Context, op *operation) error {
 		return fmt.Errorf("%s hook %s: %w", op.hookEvent(), run, err)
 	}
 	failure := "it was deleted before it finished"
-	if r.record.hooksRanBeforeRestore(op) {
+	exists := live != nil && live.GetUID() == run.UID
+	switch {
+	case r.record.hooksRanBeforeRestore(op), run.Held && (!exists || live.GetDeletionTimestamp() != nil):
 		run.Succeeded, failure = true, ""
-	} else if live != nil && live.GetUID() == run.UID {
+	case exists && isHeld(live):
+		run.Held = true
+		reason := fmt.Sprintf("%s hook %s is held back, %s", op.hookEvent(), run, heldWorkAdvice(live))
+		r.attempt.timeSpentWaitingFor(reason) // The hook's timeout starts when it is released.
+		return waitingError(reason)
+	case exists:
+		run.Held = false
 		run.Succeeded, failure = hookOutcome(live)
 	}
 	if !run.Succeeded && failure == "" {

@@ -157,14 +157,21 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 	options := metav1.ApplyOptions{FieldManager: fieldManager(r.Name), Force: owns && live != nil}
 	var warnings []string
 	ctx = apiwarnings.Collect(ctx, &warnings)
-	applied, err := resource.Apply(ctx, o.GetName(), o, options)
+	send := func(existing *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+		desired, err := r.holdRepeatedWork(o, existing)
+		if err != nil {
+			return nil, err
+		}
+		return resource.Apply(ctx, o.GetName(), desired, options)
+	}
+	applied, err := send(live)
 	if live != nil && isJob(ref) && isImmutableFieldError(err) && !isExemptFromPruning(live) {
 		// A Job cannot be changed, and the Job of a new version must run.
 		if err := c.delete(ctx, live); err != nil {
 			return nil, err
 		}
 		o.SetUID("")
-		applied, err = resource.Apply(ctx, o.GetName(), o, options)
+		applied, err = send(nil)
 	}
 	if !owns && apierrors.IsConflict(err) {
 		return nil, fmt.Errorf("it is shared with others who set a field differently; make the values agree: %w", err)
@@ -175,6 +182,9 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 	r.uids[ref] = applied.GetUID()
 	for _, name := range generatedvalues.Replaced(live, applied) {
 		warnings = append(warnings, "the manifests have replaced the generated value in "+name+", which a database or another service may still expect")
+	}
+	if isHeld(applied) && applied.GetAnnotations()[hookRunAnnotation] == "" {
+		warnings = append(warnings, "it was held back, "+heldWorkAdvice(applied))
 	}
 	r.addWarnings(ref, warnings)
 	return applied, nil

@@ -101,6 +101,9 @@ func (r *reconciler) beginOperation(ctx context.Context) error {
 		return r.saveRecord(ctx)
 	}
 	if op := state.Operation; op != nil && len(op.Hooks) > 0 {
+		if err := r.deleteHeldHook(ctx, op); err != nil {
+			return err
+		}
 		// A hook that is running, such as a migration, ends before the next operation starts.
 		if err := r.awaitHook(ctx, op); err != nil {
 			return err

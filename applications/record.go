@@ -98,6 +98,8 @@ type format2Fields struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// FileWarnings name the parts of the files that were ignored when the manifests were read.
 	FileWarnings []string `json:"fileWarnings,omitempty"`
+	// RepeatedStamp is a Stamp that the cluster had before it was restored to an earlier state. Its Jobs may have run.
+	RepeatedStamp string `json:"repeatedStamp,omitempty"`
 }
 
 // pruneHold is set by a peer that has not yet stored everything in its directory: an object that left one

@@ -16,7 +16,8 @@ func DescribeChangeAfterRestore(restored, latest *v1.Secret) string {
 	}
 	installed := cmp.Or(current.Version, "its current manifests")
 	if restored == nil {
-		return fmt.Sprintf("%s: not in the snapshot; installed again at %s, with all its hooks and Jobs", current.Name, installed)
+		const held = "its Jobs and hooks wait for your decision, as `controld applications` shows"
+		return fmt.Sprintf("%s: not in the snapshot; installed again at %s; "+held, current.Name, installed)
 	}
 	old := decodeRecord(restored)
 	if old == nil || old.Stamp == current.Stamp && old.isApplied() {

@@ -146,6 +146,9 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 			r.setManifests(changes[name])
 			r.FileWarnings = s.fileWarnings[name]
 			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.fileMetadataHash, e.modTimeNanos, firstHold, "", ""
+			if s.ledger[name] == r.Stamp { // This peer has stored these files before, and the cluster has lost that.
+				r.RepeatedStamp = r.Stamp
+			}
 		}
 		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.fileMetadataHash && s.peers[id] == "" })
 		r.Holders[s.ID] = e.fileMetadataHash

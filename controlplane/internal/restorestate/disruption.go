@@ -31,7 +31,7 @@ func FindReappliedApplications(ctx context.Context, restored, replaced *store.St
 		}
 		return nil
 	}
-	err = errors.Join(forEachKey(replaced, applicationPrefix, describe), forEachKey(replaced, systemSecretPrefix+recordNamePrefix, describe))
+	err = forEachRecord(replaced, describe)
 	return changes, err
 }
 

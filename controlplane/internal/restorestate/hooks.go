@@ -56,19 +56,44 @@ func keepFinishedHooks(ctx context.Context, restored, replaced *store.Store, key
 		} else if !keptJobs {
 			return nil
 		}
-		var plain []byte
-		if isHardenedRecord(kv) {
-			plain, err = json.Marshal(hardenedRecord{record.Annotations, record.Data})
-		} else {
-			plain, err = marshalObject(record)
-		}
+		return keys.writeRecord(ctx, restored, kv, record)
+	}
+	err = forEachRecord(restored, amend)
+	return names, err
+}
+
+// HoldUnfinishedApplications makes the applications that were being applied in the snapshot hold back the Jobs and pods
+// that they have yet to create. It continues after errors.
+func HoldUnfinishedApplications(ctx context.Context, restored *store.Store, keys Keyring) error {
+	return forEachRecord(restored, func(kv *mvccpb.KeyValue) error {
+		record, err := keys.readRecord(ctx, kv)
 		if err != nil {
 			return err
 		}
-		return keys.put(ctx, restored, kv, plain)
+		changed, err := applications.HoldUnfinishedChange(record)
+		if err != nil || !changed {
+			return err
+		}
+		return keys.writeRecord(ctx, restored, kv, record)
+	})
+}
+
+func forEachRecord(s *store.Store, f func(*mvccpb.KeyValue) error) error {
+	return errors.Join(forEachKey(s, applicationPrefix, f), forEachKey(s, systemSecretPrefix+recordNamePrefix, f))
+}
+
+// writeRecord stores the record that was read from kv in its place.
+func (k Keyring) writeRecord(ctx context.Context, s *store.Store, kv *mvccpb.KeyValue, record *corev1.Secret) (err error) {
+	var plain []byte
+	if isHardenedRecord(kv) {
+		plain, err = json.Marshal(hardenedRecord{record.Annotations, record.Data})
+	} else {
+		plain, err = marshalObject(record)
 	}
-	err = errors.Join(forEachKey(restored, applicationPrefix, amend), forEachKey(restored, systemSecretPrefix+recordNamePrefix, amend))
-	return names, err
+	if err != nil {
+		return err
+	}
+	return k.put(ctx, s, kv, plain)
 }
 
 // readRecord returns nil if kv is nil.

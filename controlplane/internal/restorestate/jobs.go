@@ -19,7 +19,7 @@ import (
 
 // SuspendedLabel is on the Jobs and pods that wait for the operator because they may have run since the snapshot. It is
 // also the name of such a pod's scheduling gate.
-const SuspendedLabel = "tripod.dev/suspended-by-restore"
+const SuspendedLabel = applications.SuspendedLabel
 
 // HeldWork names, as NAMESPACE/NAME, the work whose outcome a restore does not know.
 type HeldWork struct {

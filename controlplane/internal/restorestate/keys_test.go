@@ -84,3 +84,21 @@ func TestCarryForward_KeyRotationIsNoChangeOfAToken(t *testing.T) {
 		}
 	}
 }
+
+func TestHoldUnfinishedApplications_MarksOnlyUnappliedRecords(t *testing.T) {
+	for applied, want := range map[string]bool{"s": false, "earlier": true} {
+		record := &corev1.Secret{
+			TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
+			ObjectMeta: metav1.ObjectMeta{Name: "application-shop"},
+			Data:       map[string][]byte{"record": []byte(`{"stamp":"s","applied":"` + applied + `"}`)},
+		}
+		restored := newStoreWithValues(t, map[string][]byte{systemSecretPrefix + record.Name: encodeObject(t, record)})
+		if err := HoldUnfinishedApplications(t.Context(), restored, Keyring{}); err != nil {
+			t.Fatal(err)
+		}
+		got, err := Keyring{}.readRecord(t.Context(), findRecord(restored, "shop"))
+		if err != nil || strings.Contains(string(got.Data["record"]), `"repeatedStamp":"s"`) != want {
+			t.Errorf("applied %q: got %v, %v, want it marked: %v", applied, got, err, want)
+		}
+	}
+}
