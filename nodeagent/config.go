@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
+	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
@@ -59,6 +60,8 @@ type Config struct {
 	IDsPerPod         int64   // in a user namespace; default userns.Unit
 
 	Providers []*providers.Provider // of registries' logins
+
+	RestoredDigest images.RestoredDigestFunc // may be nil
 
 	StaticPods  string // their directory; "": none
 	Remember    Remember

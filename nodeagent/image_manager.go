@@ -70,6 +70,11 @@ func (m *imageManager) ensure(ctx context.Context, pod *v1.Pod, container string
 	if err != nil {
 		return nil, err
 	}
+	if out.RestoreError != nil {
+		m.events.container(pod, container, v1.EventTypeWarning, "FailedToPullRestoredImage", fmt.Sprintf(
+			"Using this node's content of image %q, because the content that the cluster was restored with cannot be pulled: %v",
+			im.Reference, out.RestoreError))
+	}
 	msg := fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", im.Reference)
 	if !out.Present {
 		msg = fmt.Sprintf("Successfully pulled image %q in %s. Image size: %d bytes.", im.Reference, time.Since(began).Round(time.Millisecond), out.Image.GetSize())

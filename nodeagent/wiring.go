@@ -202,7 +202,7 @@ func (a *Agent) newImageManager(b *hostDependencies, secrets *objects) *imageMan
 	}
 	puller := &images.Puller{
 		Images: a.runtime, Pulled: images.OpenPullRecords(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger),
-		Imported: importer.Holds, Logins: "/var/lib/kubelet/config.json", Providers: cfg.Providers,
+		Imported: importer.Holds, Logins: "/var/lib/kubelet/config.json", Providers: cfg.Providers, RestoredDigest: cfg.RestoredDigest,
 	}
 	settings := &containerdinfo.Reader{Client: a.runtime, Endpoint: cfg.CRIEndpoint}
 	sandboxes := sandboxcheck.New(sandboxcheck.Config{

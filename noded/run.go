@@ -252,6 +252,7 @@ func (d *daemon) initComponents(cfg config.Config) error {
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: podResolvers(cfg, d.networks.Active), DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		HeartbeatClient: d.api.dedicated.heartbeat, LeaseRenewed: d.revision.onLeaseRenewed,
 		PoliciesPossible: d.policy.enforcer.PoliciesPossible,
+		RestoredDigest:   d.supply.RestoredDigests(d.api.client),
 		RootCA:           d.certs.RootCA, RootCAPollInterval: func() time.Duration { return rootCAMaxAgeIntervals * d.node.ScaledInterval() },
 		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.draClaims, podFilterGate{d.podNetwork}, d.policy, shaper}, Network: d.podNetwork, Now: d.api.clock.Now, Logger: d.node.Log, Registerer: reg,
 	}))

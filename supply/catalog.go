@@ -42,6 +42,9 @@ type Item struct {
 	Subject digest.Digest `json:"subject,omitempty"`
 	// Kept reports that an operator has pinned the item, so that it is neither collected nor removed.
 	Kept bool `json:"kept,omitempty"`
+	// RestoredRoot is the content that a tag had in the snapshot that the cluster was restored from, if nodes may have pulled
+	// other content. It is kept until the tag moves away from that content.
+	RestoredRoot digest.Digest `json:"restoredRoot,omitempty"`
 	// Suite is the release that a package is for, as ID-CODENAME, or AllSuites. Earlier versions did not set it: see
 	// EffectiveSuite.
 	Suite string `json:"suite,omitempty"`
@@ -150,14 +153,27 @@ func (c *Catalog) IsImageBlob(d digest.Digest) bool { return c.imageBlobs[d] }
 // Resolve returns the manifest digest for a normalized image reference. A digest reference may also select a platform
 // manifest within an index. For localhost/NAME, the later of an added and a pushed image counts.
 func (c *Catalog) Resolve(name string) (digest.Digest, bool) {
-	if pushed, ok := pushedLocalhostName(name); ok && (c.digestReferences[pushed] || c.Items[pushed].Serial > c.Items[name].Serial) {
-		name = pushed
-	}
+	name = c.storedName(name)
 	if _, d, ok := strings.Cut(name, "@"); ok {
 		return digest.Digest(d), c.digestReferences[name]
 	}
 	i, ok := c.Items[name]
 	return i.Root, ok && !i.IsPackage()
+}
+
+// IsRestored reports whether a normalized image reference is a tag that has the content which a restore gave it. A node
+// replaces other content of such a tag, also for the pull policy IfNotPresent.
+func (c *Catalog) IsRestored(name string) bool {
+	i, ok := c.Items[c.storedName(name)]
+	return ok && i.Root == i.RestoredRoot && oci.Tag(name) != ""
+}
+
+// storedName returns the name of the item that an image reference stands for.
+func (c *Catalog) storedName(name string) string {
+	if pushed, ok := pushedLocalhostName(name); ok && (c.digestReferences[pushed] || c.Items[pushed].Serial > c.Items[name].Serial) {
+		return pushed
+	}
+	return name
 }
 
 // pushedLocalhostName returns the name under which a push stores localhost/NAME, as podman and buildah call their images.
@@ -197,6 +213,10 @@ func (c *Catalog) planAdd(items []Item) (map[string]Item, error) {
 		}
 		old, known := lookup(i.key())
 		i.Kept = old.Kept // a pin follows its name
+		i.RestoredRoot = old.RestoredRoot
+		if old.Root == old.RestoredRoot && i.Root != old.Root {
+			i.RestoredRoot = ""
+		}
 		switch {
 		case known && old.Root != i.Root: // the tag moves, but pods may still use its previous digest
 			old.Subject, old.Name = old.subjectDigest(), old.digestReference()

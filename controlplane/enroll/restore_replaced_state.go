@@ -77,6 +77,9 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	if err := o.carryForward(ctx, s, replaced, snapshotRevision, keys, printf); err != nil {
 		printf("warning: a revocation may be undone, a generated password may be lost, or a hook may run again, because a record cannot be read: %.500s\n", err)
 	}
+	if err := restorestate.HoldUnfinishedApplications(ctx, s, keys.Keyring); err != nil {
+		printf("warning: the Jobs of an application may run again, because its record cannot be read: %.500s\n", err)
+	}
 	if o.Amend != nil {
 		o.Amend(ctx, s, replaced, keys.Active.Path, o.Out)
 	}
@@ -92,15 +95,16 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 }
 
 func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, keys *restoreKeys, printf func(string, ...any)) error {
+	tags, tagsErr := restorestate.ReadImageTags(s)
 	if replaced == nil {
 		printf("This host has no data that is newer than the snapshot. Afterwards, repeat any later revocation, replacement of a key,\n" +
-			"retirement of CAs and change of the fencing settings, and add later bundles again. An application that is upgraded\n" +
-			"again runs its hooks again. Services and network policies ignore each pod until its node reports its address.\n")
+			"retirement of CAs and change of the fencing settings, and add later bundles again. An application that you install\n" +
+			"again runs its hooks and Jobs again. Services and network policies ignore each pod until its node reports its address.\n")
 		printf("Passwords and keys that charts generated after the snapshot are lost. An application that is applied again may get\n" +
-			"other values than its volumes expect, and runs its Jobs again. Pods that are newer than the snapshot stop all at once.\n")
-		return keepAdminRevocation(o.Config.StateDir, s, printf)
+			"other values than its volumes expect. Pods that are newer than the snapshot stop all at once.\n")
+		_, _, revertErr := tags.Restore(s, nil)
+		return errors.Join(tagsErr, revertErr, keepAdminRevocation(o.Config.StateDir, s, printf))
 	}
-	tags, tagsErr := restorestate.ReadImageTags(s)
 	kept, err := restorestate.CarryForward(ctx, s, replaced, snapshotRevision, keys.Keyring)
 	revertedTags, collectedTags, revertErr := tags.Restore(s, replaced)
 	generated, rolledBack, generatedErr := restorestate.KeepGeneratedValues(ctx, s, replaced, keys.Keyring)

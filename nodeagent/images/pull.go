@@ -51,6 +51,8 @@ func Policy(image string, given v1.PullPolicy) v1.PullPolicy {
 type Outcome struct {
 	Image   *runtimeapi.Image
 	Present bool // it was there and was not pulled
+	// RestoreError is set if Image is newer than a restore of the cluster, and the restored content could not be pulled.
+	RestoreError error
 }
 
 // Puller sees that images are there for the pods that may use them.
@@ -58,6 +60,8 @@ type Puller struct {
 	Images   internalapi.ImageManagerService
 	Pulled   *PullRecords
 	Imported func(id string) bool // whether an archive on this node has the image, for every pod
+
+	RestoredDigest RestoredDigestFunc // may be nil
 
 	// Logins is a file in Docker's form with logins for every pod; there may be none.
 	Logins    string
@@ -75,11 +79,8 @@ type Secrets struct {
 	AccountName types.NamespacedName
 }
 
-// Ensure sees that an image is present as its pull policy says, which may be
-// empty. pulling is called before a pull begins. Errors wrap ErrNeverPull,
-// ErrPull, ErrInspect or ErrInvalidName.
-func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy, secrets Secrets, sandbox *runtimeapi.PodSandboxConfig, pulling func()) (Outcome, error) {
-	policy = Policy(image, policy)
+// applyPolicy is Ensure without regard to restores of the cluster.
+func (p *Puller) applyPolicy(ctx context.Context, image string, policy v1.PullPolicy, secrets Secrets, sandbox *runtimeapi.PodSandboxConfig, pulling func()) (Outcome, error) {
 	spec := &runtimeapi.ImageSpec{Image: image}
 	st, err := p.Images.ImageStatus(ctx, spec, false)
 	if err != nil {

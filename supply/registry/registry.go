@@ -25,6 +25,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/oci"
+	"github.com/tripod-cluster/tripod/supply/relay"
 )
 
 // Path is the URL prefix of the registry API.
@@ -208,6 +209,9 @@ func (s *Server) serveManifest(q request) error {
 	h.Set("Content-Type", m.MediaType)
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	h.Set("Docker-Content-Digest", d.String())
+	if c.IsRestored(q.imageReference()) {
+		h.Set(relay.RestoredDigestHeader, d.String())
+	}
 	_, _ = q.w.Write(b) // fails only if the client has disconnected
 	return nil
 }

@@ -34,7 +34,8 @@ func ReadImageTags(snapshot *store.Store) (tags ImageTags, err error) {
 
 // Restore gives the tags that were overwritten since the snapshot their content back, so that the snapshot's workloads run
 // what they ran then. The newer content stays in the supply under its digest. A tag keeps that content if the supply has
-// collected the earlier one. Restore continues after errors.
+// collected the earlier one. Each such tag gets a RestoredRoot, so that nodes replace the newer content too. If replaced
+// is nil, any tag may have been overwritten. Restore continues after errors.
 func (tags ImageTags) Restore(restored, replaced *store.Store) (reverted, collected []string, err error) {
 	var errs []error
 	for _, saved := range tags {
@@ -47,12 +48,15 @@ func (tags ImageTags) Restore(restored, replaced *store.Store) (reverted, collec
 			errs = append(errs, err)
 			continue
 		}
+		saved.RestoredRoot, current.RestoredRoot = saved.Root, saved.Root
 		switch {
+		case replaced == nil:
+			errs = append(errs, putItem(restored, saved))
 		case current.Root == saved.Root:
 		case hasKey(replaced, supplyItemsPrefix+nameByDigest(saved)):
 			errs, reverted = append(errs, moveTag(restored, current, saved)), append(reverted, saved.Name)
 		default:
-			collected = append(collected, saved.Name)
+			errs, collected = append(errs, putItem(restored, current)), append(collected, saved.Name)
 		}
 	}
 	return reverted, collected, errors.Join(errs...)
@@ -64,7 +68,7 @@ func nameByDigest(image supply.Item) string {
 
 func moveTag(s *store.Store, from, to supply.Item) error {
 	to.Kept = from.Kept // A pin follows its name.
-	from.Name, from.Kept = nameByDigest(from), false
+	from.Name, from.Kept, from.RestoredRoot = nameByDigest(from), false, ""
 	if !hasKey(s, supplyItemsPrefix+from.Name) {
 		if err := putItem(s, from); err != nil {
 			return err

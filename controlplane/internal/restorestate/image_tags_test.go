@@ -49,9 +49,30 @@ func TestImageTags_OverwrittenTagReturnsToTheSnapshot(t *testing.T) {
 			if err := json.Unmarshal(getKey(restored, supplyItemsPrefix+tag).Value, &got); err != nil || got.Root != c.wantRoot {
 				t.Errorf("got the content %s, %v, want %s", got.Root, err, c.wantRoot)
 			}
+			if overwritten := len(reverted)+len(collected) > 0; (got.RestoredRoot == saved.Root) != overwritten {
+				t.Errorf("got the restored content %q, want %s only for an overwritten tag", got.RestoredRoot, saved.Root)
+			}
 			if len(reverted) > 0 && !hasKey(restored, supplyItemsPrefix+nameByDigest(newer)) {
 				t.Error("the newer content is gone, want it under its digest")
 			}
 		})
+	}
+}
+
+func TestImageTags_AnyTagMayBeOverwrittenWithoutReplacedState(t *testing.T) {
+	saved, restored := supply.Item{Name: "tripod.local/shop:1", Root: digest.FromString("saved")}, store.New(store.Options{})
+	if err := putItem(restored, saved); err != nil {
+		t.Fatal(err)
+	}
+	tags, err := ReadImageTags(restored)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := tags.Restore(restored, nil); err != nil {
+		t.Fatal(err)
+	}
+	var got supply.Item
+	if err := json.Unmarshal(getKey(restored, supplyItemsPrefix+saved.Name).Value, &got); err != nil || got.RestoredRoot != saved.Root {
+		t.Errorf("got %+v, %v, want the restored content %s", got, err, saved.Root)
 	}
 }
