@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
+	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -65,13 +66,17 @@ func readdressFilesCommand(f *flags) *cobra.Command {
 	return cli.Service(&cobra.Command{
 		Use:   "readdress-files",
 		Short: "Update this peer's files after an address change",
-		Long: `Write the new addresses to controld.yaml and this peer's kubeconfigs.
+		Long: `Write the new addresses to controld.yaml and this peer's kubeconfigs, and
+give controld.service the capabilities for a virtual IP only if it has one.
 controld-readdress.service runs this command.`,
 		Example: "  controld readdress-files",
 		Args:    cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := f.load()
 			if err != nil {
+				return err
+			}
+			if err := enroll.SyncVIPGrant(c.Context(), cfg); err != nil {
 				return err
 			}
 			return controlplane.UpdateReaddressedFiles(cfg, f.config)

@@ -50,10 +50,9 @@ func (p Place) resolveAddresses(c peer.Config, id peer.Identity, out func(format
 	if id.Address != "" && id.Address != addr.String() {
 		out("This peer is now at %s; it was at %s.\n", addr, id.Address)
 	}
-	if previousVIP == "" && id.Cluster.VIP != "" {
-		out("warning: a peer without a virtual IP lacks the capabilities to announce one. Remove each other peer after the restore, and run `controld join --reset` there.\n")
-	} else if previousVIP != id.Cluster.VIP {
-		out("The virtual IP changes from %s to %s, also on the peers that follow. Update the kubeconfigs on other machines.\n", previousVIP, first(id.Cluster.VIP, "none"))
+	if previousVIP != id.Cluster.VIP {
+		out("The virtual IP changes from %s to %s, also on the peers that follow. Update the kubeconfigs on other machines.\n",
+			first(previousVIP, "none"), first(id.Cluster.VIP, "none"))
 	}
 	id.Address = addr.String()
 	return id, nil

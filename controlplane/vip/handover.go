@@ -46,7 +46,7 @@ func (h Handover) Run(ctx context.Context) {
 				continue
 			}
 			pause = retryInterval
-			h.Log.Warn("the interface of the virtual IP has no link; transferring the leadership to a peer that has one", "to", name)
+			h.Log.Warn("this peer lacks the link or the capabilities for the virtual IP; transferring the leadership", "to", name)
 			err := h.Transfer(ctx, name)
 			if err == nil || ctx.Err() != nil {
 				break

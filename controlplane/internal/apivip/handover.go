@@ -17,16 +17,17 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// linkRoute is where a peer tells the leader whether its interface for the virtual IP has a link.
+// linkRoute is where a peer tells the leader whether it can hold the virtual IP.
 var linkRoute = hostapi.Define[hostapi.None, bool](hostapi.Spec{Path: "/tripod/v1/vip-link", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
 const vipLinkTimeout = time.Second
 
-// hasLink reports whether the interface in the virtual IP's network has a link. It also returns false if there is no
-// such interface, because network managers remove the addresses of an interface that loses its link.
-func (v Address) hasLink() bool {
+// canHold reports whether this process has the capabilities for the virtual IP, and the interface in its network has a link.
+// It also returns false if there is no such interface, because network managers remove the addresses of an interface that
+// loses its link.
+func (v Address) canHold() bool {
 	addr, err := netip.ParseAddr(v.IP)
-	if err != nil {
+	if err != nil || !vip.MayHold() {
 		return false
 	}
 	link, err := announce.Interface(addr)
@@ -36,14 +37,14 @@ func (v Address) hasLink() bool {
 // Routes returns the route that the leader calls.
 func (v Address) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
-		hostapi.Handle(linkRoute, func(context.Context, hostapi.None) (bool, error) { return v.hasLink(), nil }),
+		hostapi.Handle(linkRoute, func(context.Context, hostapi.None) (bool, error) { return v.canHold(), nil }),
 	}
 }
 
-// handoverTask returns the task that gives up the leadership when the interface of the virtual IP has no link.
+// handoverTask returns the task that gives up the leadership when this peer cannot hold the virtual IP.
 func (v Address) handoverTask(raft *raftfsm.Node, peerClient *http.Client, holding func() bool) feature.LeaderTask {
 	handover := vip.Handover{
-		HasLink: func() bool { return holding() || v.hasLink() }, // hasLink is slower, because it lists all interfaces
+		HasLink: func() bool { return holding() && vip.MayHold() || v.canHold() }, // canHold is slower, because it lists all interfaces
 		Candidates: func(ctx context.Context) []string {
 			return vipCandidates(ctx, peerClient, raft.ID(), raft.Status(ctx).Peers)
 		},

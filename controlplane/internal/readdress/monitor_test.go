@@ -63,3 +63,22 @@ func TestRestore_FollowersAdoptTheVirtualIP(t *testing.T) {
 		}
 	}
 }
+
+func TestRestore_FollowersWithoutAVirtualIPAdoptOne(t *testing.T) {
+	s := newSite(t)
+	for _, p := range s.peers[1:] {
+		id := p.State.identity
+		id.Cluster.VIP = ""
+		must(t, peer.WriteIdentity(p.dir, id))
+		p.start()
+	}
+	restored := s.peers[0]
+	must(t, MarkRestored(restored.dir, testCluster))
+	restored.start()
+	s.move(oldNet, s.peers...)
+	for _, p := range s.peers[1:] {
+		if got, want := p.State.identity.Cluster.VIP, restored.State.identity.Cluster.VIP; got != want {
+			t.Errorf("%s: got the virtual IP %q, want %q", p.address(), got, want)
+		}
+	}
+}

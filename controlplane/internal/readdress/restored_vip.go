@@ -31,14 +31,11 @@ func (u *PeerUpdater) adoptRestoredVIP(peers []peerView) (restart bool, err erro
 		return false, nil
 	}
 	vip := peers[i].Settings.VIP
-	switch running.Cluster.VIP {
-	case vip:
+	if running.Cluster.VIP == vip {
 		return false, u.State.recordVIPCluster(cluster)
-	case "": // The service lacks the capabilities for a virtual IP. The status reports the difference.
-		return false, nil
 	}
 	var mappings []addressmap.Mapping
-	// There is no mapping to another IP family, so the kubeconfigs stay unchanged then.
+	// There is no mapping from no virtual IP or to another IP family, so the kubeconfigs stay unchanged then.
 	if mapping, err := addressmap.Parse([]string{running.Cluster.VIP + "=" + cmp.Or(vip, running.Address)}); err == nil {
 		mappings = append(mappings, mapping)
 	}

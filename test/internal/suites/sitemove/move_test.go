@@ -40,6 +40,7 @@ func TestSite_MovesWithoutDataLoss(t *testing.T) {
 	t.Run("PlannedWithLateHosts", testPlannedMove)
 	t.Run("OneRunningPeer", testOnePeer)
 	t.Run("RestoreWithAnotherVirtualIP", testRestoreWithVIP)
+	t.Run("RestoreThatAddsAVirtualIP", testRestoreAddsVIP)
 }
 
 func prepareHosts(t *testing.T) {
@@ -119,6 +120,26 @@ func testRestoreWithVIP(t *testing.T) {
 	}
 	bed.Host(1).Run(t, "controld readdress "+other+"="+usual, complete)
 	checkSite(t)
+}
+
+func testRestoreAddsVIP(t *testing.T) {
+	const (
+		restore      = "rm -f /root/vip.db; controld snapshot save /root/vip.db; controld snapshot restore --yes /root/vip.db --vip "
+		capabilities = "grep CapEff /proc/$(systemctl show -p MainPID --value controld)/status; controld status || true"
+	)
+	vip := subnetOf(worker) + ".10"
+	bed.Host(1).Run(t, restore+"none")
+	for _, h := range bed.Peers() {
+		h.Await(t, "kubectl --request-timeout 5s get --raw /readyz && { "+capabilities+"; }", "0000000000000000")
+	}
+	bed.Host(1).Run(t, restore+vip)
+	for _, h := range bed.Peers() {
+		h.Await(t, capabilities, "0000000000003000", "virtual address "+vip+" at")
+	}
+	// Only the followers are left to hold the address.
+	bed.Host(1).Run(t, "systemctl stop controld")
+	awaitFromOutside(t, "kubectl", "--kubeconfig", bed.Kubeconfig(), "--server", "https://"+vip+":6443", "--request-timeout", "5s", "get", "nodes")
+	bed.Host(1).Run(t, "systemctl start controld")
 }
 
 // moveHost gives a host its address in another subnet.
