@@ -134,9 +134,5 @@ func forgotten(tmp, fresh string) error {
 
 // fetch writes a snapshot to a new file, and calls moved as bytes come.
 func fetch(ctx context.Context, d Destination, name, path string, moved func()) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return fmt.Errorf("create a file for the snapshot: %w", err)
-	}
-	return errors.Join(d.Get(ctx, name, told{f, moved}), f.Close())
+	return Download(path, func(w io.Writer) error { return d.Get(ctx, name, told{w, moved}) })
 }

@@ -16,7 +16,8 @@
 // bbolt maps a file and trusts it: a damaged one ends the program. So files are
 // read with a walker of this package (pages.go), which checks each page before it
 // follows it and says which byte is wrong. It never reads a page twice, allocates
-// no more than the file is long, and needs no write access.
+// no more than the file is long, and needs no write access. limits.go bounds the
+// file, its pages and its metadata.
 //
 // # Writing
 //

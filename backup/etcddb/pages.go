@@ -48,11 +48,13 @@ type pages struct {
 	root     uint64
 	high     uint64 // no page is at or beyond
 	seen     []byte // a bit for each page that was read
+
+	metadataBytes int // as countMetadata has counted them
 }
 
 // damaged is what is wrong at a byte of the file.
 func (p *pages) damaged(off int64, format string, args ...any) error {
-	return fmt.Errorf("%s: byte %d: %s: %w", p.name, off, fmt.Sprintf(format, args...), store.ErrDamagedSnapshot)
+	return fmt.Errorf("%s: byte %d: %.500s: %w", p.name, off, fmt.Sprintf(format, args...), store.ErrDamagedSnapshot)
 }
 
 // openPages finds the newer valid meta page.
@@ -129,6 +131,13 @@ func (p *pages) page(id uint64) (b []byte, off int64, err error) {
 	if more >= p.high-id {
 		return nil, 0, p.damaged(off, "page %d claims %d more pages of %d", id, more, p.high)
 	}
+	limit := int64(maxLeafBytes)
+	if le.Uint16(b[8:]) != leafPage {
+		limit = maxBranchBytes
+	}
+	if int64(more+1)*p.pageSize > limit {
+		return nil, 0, p.damaged(off, "page %d claims more than %d MiB", id, limit>>20)
+	}
 	for i := range more {
 		if err := p.once(id+1+i, off); err != nil {
 			return nil, 0, err
@@ -200,7 +209,7 @@ func (p *pages) tree(id uint64, depth int, last *[]byte, f func(entry) error) er
 
 // leaf calls f for the entries of a leaf page; off is where b is in the file.
 func (p *pages) leaf(b []byte, off int64, last *[]byte, f func(entry) error) error {
-	n := int(le.Uint16(b[10:]))
+	n, used := int(le.Uint16(b[10:])), 0
 	for i := range n {
 		at := pageHeaderSize + i*elementSize
 		if at+elementSize > len(b) {
@@ -210,6 +219,9 @@ func (p *pages) leaf(b []byte, off int64, last *[]byte, f func(entry) error) err
 		kv, ok := slice(b, at, pos, klen+vlen)
 		if !ok {
 			return p.damaged(off+int64(at), "element %d of a leaf page lies outside of it", i)
+		}
+		if used += len(kv); used > len(b) { // A small file could otherwise yield the same bytes 65,535 times.
+			return p.damaged(off+int64(at), "the elements of a leaf page overlap")
 		}
 		e := entry{key: kv[:klen:klen], value: kv[klen:], bucket: le.Uint32(b[at:])&bucketEntry != 0, off: off + int64(at) + int64(pos)}
 		if *last != nil && bytes.Compare(e.key, *last) <= 0 {
@@ -240,7 +252,7 @@ func (p *pages) buckets() (map[string]entry, error) {
 			return p.damaged(e.off, "%q is not a bucket", e.key)
 		}
 		out[string(e.key)] = e
-		return nil
+		return p.countMetadata(e)
 	})
 	return out, err
 }

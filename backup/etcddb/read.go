@@ -5,12 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strconv"
+	"syscall"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -86,13 +86,16 @@ func Verify(path string) (string, error) {
 }
 
 func open(path string) (*os.File, int64, error) {
-	f, err := os.Open(path)
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // A pipe would wait for a writer.
 	if err != nil {
 		return nil, 0, fmt.Errorf("open the snapshot: %w", err)
 	}
 	fi, err := f.Stat()
 	if err == nil && !fi.Mode().IsRegular() {
 		err = fmt.Errorf("%s is not a regular file", path)
+	}
+	if err == nil && fi.Size() > MaxFileBytes {
+		err = fmt.Errorf("%s is larger than %d GiB: check that this is the right file", path, MaxFileBytes>>30)
 	}
 	if err != nil {
 		f.Close()
@@ -107,7 +110,7 @@ func check(r io.ReaderAt, size int64, name string, o Options) (sum []byte, verif
 		if o.SkipHashCheck {
 			return nil, false, nil
 		}
-		return nil, false, fmt.Errorf("%s: byte %d: the file does not end in a checksum: it is cut off, or it was copied from an etcd data directory and needs --skip-hash-check: %w", name, size, store.ErrDamagedSnapshot)
+		return nil, false, fmt.Errorf("%s: byte %d: the file does not end in a checksum: it is cut off or compressed, or it was copied from an etcd data directory and needs --skip-hash-check: %w", name, size, store.ErrDamagedSnapshot)
 	}
 	sum = make([]byte, sha256.Size)
 	if _, err := r.ReadAt(sum, size-sha256.Size); err != nil {
@@ -115,6 +118,9 @@ func check(r io.ReaderAt, size int64, name string, o Options) (sum []byte, verif
 	}
 	if o.SkipHashCheck {
 		return sum, false, nil
+	}
+	if _, err := openPages(r, size-sha256.Size, name); err != nil { // Another large file is refused without being read.
+		return nil, false, err
 	}
 	h := sha256.New()
 	if _, err := io.Copy(h, io.NewSectionReader(r, 0, size-sha256.Size)); err != nil {
@@ -191,7 +197,15 @@ func (d *reader) in(bucket string, f func(entry) error) error {
 	if !ok {
 		return nil
 	}
-	return d.each(b, f)
+	if bucket == bucketKey {
+		return d.each(b, f)
+	}
+	return d.each(b, func(e entry) error {
+		if err := d.countMetadata(e); err != nil {
+			return err
+		}
+		return f(e)
+	})
 }
 
 func (d *reader) state() (*store.Store, error) {
@@ -354,7 +368,7 @@ func (d *reader) origin(index, term uint64) error {
 	o := &d.info.Origin
 	err := d.in(bucketTripod, func(e entry) error {
 		if string(e.key) == keyOrigin {
-			if err := json.Unmarshal(e.value, o); err != nil {
+			if err := recordLimits.DecodeJSON(e.value, o); err != nil {
 				return d.damaged(e.off, "its origin does not decode: %v", err)
 			}
 		}
@@ -374,7 +388,7 @@ func (d *reader) origin(index, term uint64) error {
 	}
 	if err := d.in(bucketMembers, func(e entry) error {
 		var m Member
-		if err := json.Unmarshal(e.value, &m); err != nil {
+		if err := recordLimits.DecodeJSON(e.value, &m); err != nil {
 			return d.damaged(e.off, "member %q does not decode: %v", e.key, err)
 		}
 		o.Members = append(o.Members, m)

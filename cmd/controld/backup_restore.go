@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/workdir"
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
@@ -31,7 +32,8 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 			"With --namespace and --pvc, one volume is restored into a new PVC. With\n" +
 			"--namespace alone, the namespace's objects are restored too, and the exit code\n" +
 			"is 2 if there were warnings. With --site, this host becomes the first peer of a\n" +
-			"site whose hosts were all lost. Set the destination in controld.yaml first.\n\n" +
+			"site whose hosts were all lost. Set the destination in controld.yaml first.\n" +
+			"The exit code is 2 if the site runs, but a warning names something that failed.\n\n" +
 			"SET is an ID that `controld backup list` shows, or latest.",
 		Example: `  # Restore one volume beside the original
   controld backup restore latest -n shop --pvc data --to data-old --yes
@@ -128,12 +130,9 @@ func makeRestoreDir(stateDir string) (*os.File, error) {
 
 // saveSetSnapshot writes a set's cluster snapshot to a file in dir. The timeline shows the file's name.
 func saveSetSnapshot(dir, set string, dump func(io.Writer) error) (string, error) {
-	file, err := os.Create(filepath.Join(dir, "backup-set-"+set))
-	if err != nil {
-		return "", err
-	}
-	if err := errors.Join(dump(file), file.Close()); err != nil {
+	path := filepath.Join(dir, "backup-set-"+set)
+	if err := backup.Download(path, dump); err != nil {
 		return "", fmt.Errorf("download the cluster snapshot of set %s: %w", set, err)
 	}
-	return file.Name(), nil
+	return path, nil
 }
