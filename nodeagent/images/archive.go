@@ -3,6 +3,7 @@ package images
 import (
 	"archive/tar"
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -44,7 +45,11 @@ func openArchive(path string) (r io.ReadCloser, plain bool, err error) {
 			f.Close()
 		}
 	}()
-	if info, err := f.Stat(); err == nil && info.Size() == 0 {
+	info, err := f.Stat()
+	if err != nil {
+		return nil, false, err
+	}
+	if info.Size() == 0 {
 		return nil, false, errors.New("the file is empty: copy it again")
 	}
 	compression, err := imagearchive.DetectCompression(f)
@@ -61,7 +66,7 @@ func openArchive(path string) (r io.ReadCloser, plain bool, err error) {
 	return struct {
 		io.Reader
 		io.Closer
-	}{content, f}, false, nil
+	}{new(inputlimit.Expansion).Reader(content, info.Size()), f}, false, nil
 }
 
 // wrapTruncated adds errTruncated to an error that was caused by a premature end of file.
@@ -74,12 +79,15 @@ func wrapTruncated(err error) error {
 
 // readImageNames returns the distinct image names in an archive. They are not taken from the output of ctr, because that
 // differs between versions. The archive is streamed to its end, which detects truncation without using disk space.
-func readImageNames(path string) ([]imagearchive.Name, error) {
+func readImageNames(ctx context.Context, path string) ([]imagearchive.Name, error) {
 	r, _, err := openArchive(path)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
+	// Closing the file ends the reading with a PathError, after which the import is retried.
+	stop := context.AfterFunc(ctx, func() { _ = r.Close() })
+	defer stop()
 	files, err := readIndexFiles(r)
 	if err != nil {
 		return nil, wrapTruncated(err)

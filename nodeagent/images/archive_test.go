@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,9 @@ import (
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testzstd"
 )
 
 // tarOf builds a tar archive from alternating file names and contents.
@@ -178,5 +182,27 @@ func TestImporter_RetriesLegacyRecords(t *testing.T) {
 			r.run(t)
 			r.expect(t, "a.tar:good")
 		})
+	}
+}
+
+func TestImport_RefusesAnArchiveThatExpandsTooFar(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "zeros.tar.zst")
+	if err := os.WriteFile(path, testzstd.TarOfZeros(t, "layer", 1<<30), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ctrImport(t.Context(), path); !errors.Is(err, inputlimit.ErrExceeded) || !errors.As(err, new(badArchive)) {
+		t.Errorf("got %v, want the archive refused for its expansion until it is replaced", err)
+	}
+}
+
+func TestImport_StopsReadingWhenItsTimeIsOver(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "zeros.tar")
+	if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, 16<<30)); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := ctrImport(ctx, path); !errors.Is(err, os.ErrClosed) || errors.As(err, new(badArchive)) {
+		t.Errorf("got %v, want an interrupted read that is retried", err)
 	}
 }

@@ -379,7 +379,7 @@ func (im *Importer) save() {
 // ctrImport imports with containerd's own tool, which ships with every version
 // of it. Not every version takes compressed archives: it gets the tar itself.
 func ctrImport(ctx context.Context, path string) ([]string, error) {
-	names, err := readImageNames(path)
+	names, err := readImageNames(ctx, path)
 	if err != nil {
 		if !errors.As(err, new(*fs.PathError)) { // the disk's
 			err = badArchive{err}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/imagearchive"
 
 	_ "crypto/sha256" // for digests
@@ -116,12 +117,19 @@ func (o *Opened) Dir(dir string) (Tree, error) {
 }
 
 // Decompressed returns a reader that decompresses a gzip, zstd or bzip2 file. It returns nil for any other format.
-func Decompressed(f File) (io.Reader, error) {
+func Decompressed(f File) (io.Reader, error) { return DecompressedWithin(new(inputlimit.Expansion), f) }
+
+// DecompressedWithin is Decompressed for a file that shares its limit with others.
+func DecompressedWithin(limit *inputlimit.Expansion, f File) (io.Reader, error) {
 	compression, err := imagearchive.DetectCompression(f)
 	if err != nil || compression == imagearchive.Uncompressed || compression == imagearchive.XZ {
 		return nil, err
 	}
-	return compression.NewReader(f.Reader(), maxZstdWindow)
+	plain, err := compression.NewReader(f.Reader(), maxZstdWindow)
+	if err != nil {
+		return nil, err
+	}
+	return limit.Reader(plain, f.Size), nil
 }
 
 var errNotTar = errors.New("not a tar archive, or damaged or cut off: copy it again")

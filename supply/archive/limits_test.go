@@ -5,12 +5,14 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testzstd"
 )
 
 // tarEntries returns entries filled with the letter x, without the end marker, so that results can be concatenated.
@@ -81,4 +83,15 @@ func TestTar_FollowsLinksUpToTheLimit(t *testing.T) {
 	if got, want := strings.Join(slices.Sorted(maps.Keys(tree)), " "), "0 1 2 3 4 5 6 7 8"; err != nil || got != want {
 		t.Errorf("got the names %q and error %v, want %q", got, err, want)
 	}
+}
+
+func TestDecompressed_RefusesAFileThatExpandsTooFar(t *testing.T) {
+	testalloc.WantRefusal(t, "2000 times its size", 8, func() error {
+		plain, err := Decompressed(Bytes(testzstd.Zeros(nil, 1<<30)))
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(io.Discard, plain)
+		return err
+	})
 }

@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"syscall"
+
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 const (
@@ -88,6 +90,9 @@ func (o *Opened) spoolTar(r io.Reader) (File, error) {
 		}
 		if errors.Is(err, io.EOF) {
 			break
+		}
+		if errors.Is(err, inputlimit.ErrExceeded) {
+			return File{}, err
 		}
 		if err != nil {
 			return File{}, errNotTar

@@ -6,14 +6,12 @@
 package intake
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -225,21 +223,6 @@ func (d *Batch) addPackage(ctx context.Context, name string, f archive.File, ite
 		d.add(item, map[digest.Digest]archive.File{item.Root: f})
 	}
 	return err
-}
-
-// Control returns the control fields of a .deb file. It fails if dpkg-deb cannot unpack the file.
-func Control(ctx context.Context, deb archive.File) (apt.Paragraph, error) {
-	var control, stderr bytes.Buffer
-	for _, args := range [][]string{{"--fsys-tarfile"}, {"--field"}} {
-		c := exec.CommandContext(ctx, "dpkg-deb", append(args, "/dev/stdin")...)
-		if c.Stdin, c.Stderr = deb.Reader(), &stderr; args[0] == "--field" {
-			c.Stdout = &control
-		}
-		if err := c.Run(); err != nil {
-			return "", fmt.Errorf("the file is damaged or not a valid Debian package: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
-		}
-	}
-	return apt.Paragraph(control.String()), nil
 }
 
 func (d *Batch) addImageArchive(f archive.File) error {

@@ -14,8 +14,10 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
 const (
@@ -41,30 +43,60 @@ func readInstalledPackages(root string) (installed []apt.Paragraph, err error) {
 	return installed, nil
 }
 
-// readPackageControl returns the control file of a stored package. Unlike Control, it extracts nothing to disk, because
-// it runs as the user who owns the cluster's keys.
+// Control returns the control fields of a .deb file. It fails if dpkg-deb cannot unpack the file.
+func Control(ctx context.Context, deb archive.File) (apt.Paragraph, error) {
+	err := readPackageArchive(ctx, deb.Reader(), "--fsys-tarfile", func(files io.Reader) error {
+		_, err := io.Copy(io.Discard, new(inputlimit.Expansion).Reader(files, deb.Size))
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	return readControl(ctx, deb.Reader())
+}
+
+// readPackageControl returns the control file of a stored package.
 func readPackageControl(ctx context.Context, blobs *supply.BlobStore, sum digest.Digest) (apt.Paragraph, error) {
 	deb, err := blobs.Open(sum)
 	if err != nil {
 		return "", err
 	}
 	defer deb.Close()
+	return readControl(ctx, deb)
+}
+
+// readControl extracts nothing to disk, because it may run as the user who owns the cluster's keys.
+func readControl(ctx context.Context, deb io.Reader) (apt.Paragraph, error) {
+	var control []byte
+	err := readPackageArchive(ctx, deb, "--ctrl-tarfile", func(files io.Reader) (err error) {
+		control, err = findControlFile(io.LimitReader(files, maxControlArchiveSize))
+		return err
+	})
+	return apt.Paragraph(control), err
+}
+
+// readPackageArchive calls read with the tar archive of a package that an option of dpkg-deb selects.
+func readPackageArchive(ctx context.Context, deb io.Reader, option string, read func(io.Reader) error) error {
 	var stderr bytes.Buffer
-	c := exec.CommandContext(ctx, "dpkg-deb", "--ctrl-tarfile", "-")
+	c := exec.CommandContext(ctx, "dpkg-deb", option, "-")
 	c.Stdin, c.Stderr = deb, &stderr
 	out, err := c.StdoutPipe()
-	if err == nil {
-		err = c.Start()
-	}
 	if err != nil {
-		return "", err
+		return err
 	}
-	control, err := findControlFile(io.LimitReader(out, maxControlArchiveSize))
-	_ = out.Close() // stops dpkg-deb if its output exceeds the limit
-	if err := errors.Join(err, c.Wait()); err != nil {
-		return "", fmt.Errorf("the file is not a valid Debian package: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
+	if err := c.Start(); err != nil {
+		return err
 	}
-	return apt.Paragraph(control), nil
+	readErr := read(out)
+	_ = out.Close() // stops dpkg-deb if its output exceeds a limit
+	waitErr := c.Wait()
+	if errors.Is(readErr, inputlimit.ErrExceeded) {
+		return readErr
+	}
+	if err := errors.Join(readErr, waitErr); err != nil {
+		return fmt.Errorf("the file is damaged or not a valid Debian package: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return nil
 }
 
 // findControlFile reads a package's control archive to its end.

@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/imagearchive"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
@@ -20,11 +21,13 @@ type dockerConverter struct {
 	files    archive.Tree
 	verified map[dockerLayer]v1.Descriptor
 	metadata metadataCounter
+	// expansion is shared, because many small layers could otherwise each use the whole allowance.
+	expansion inputlimit.Expansion
 }
 
-// dockerLayer is the path of a layer and the expected digest of its uncompressed content.
+// dockerLayer is the file of a layer, which may have many links, and the expected digest of its uncompressed content.
 type dockerLayer struct {
-	path   string
+	file   archive.File
 	diffID digest.Digest
 }
 
@@ -63,7 +66,7 @@ func (c *dockerConverter) convert(s *imagearchive.DockerImage) (Image, error) {
 	}
 	m := Manifest{SchemaVersion: 2, MediaType: v1.MediaTypeImageManifest, Config: &configBlob}
 	for i, name := range s.Layers {
-		layer, err := c.verifyLayer(dockerLayer{name, config.RootFS.DiffIDs[i]})
+		layer, err := c.verifyLayer(name, config.RootFS.DiffIDs[i])
 		if err != nil {
 			return image, err
 		}
@@ -79,33 +82,38 @@ func (c *dockerConverter) convert(s *imagearchive.DockerImage) (Image, error) {
 	return image, err
 }
 
-func (c *dockerConverter) verifyLayer(l dockerLayer) (v1.Descriptor, error) {
+func (c *dockerConverter) verifyLayer(name string, diffID digest.Digest) (v1.Descriptor, error) {
+	f, ok := c.files[name]
+	if !ok {
+		return v1.Descriptor{}, fmt.Errorf("missing %s", name)
+	}
+	l := dockerLayer{f, diffID}
 	if layer, ok := c.verified[l]; ok {
 		return layer, nil
-	}
-	f, ok := c.files[l.path]
-	if !ok {
-		return v1.Descriptor{}, fmt.Errorf("missing %s", l.path)
 	}
 	sum, err := f.Digest()
 	layer := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: sum, Size: f.Size}
 	if err == nil && sum != l.diffID {
-		layer.MediaType, err = compressedLayerType(f, l.diffID)
+		layer.MediaType, err = c.compressedLayerType(f, l.diffID)
 	}
 	if err != nil {
-		return v1.Descriptor{}, fmt.Errorf("%s: %w", l.path, err)
+		return v1.Descriptor{}, fmt.Errorf("%s: %w", name, err)
 	}
 	c.verified[l] = layer
 	return layer, nil
 }
 
 // compressedLayerType verifies that a layer decompresses to the digest want, and returns its media type.
-func compressedLayerType(f archive.File, want digest.Digest) (string, error) {
-	plain, err := archive.Decompressed(f)
+func (c *dockerConverter) compressedLayerType(f archive.File, want digest.Digest) (string, error) {
+	plain, err := archive.DecompressedWithin(&c.expansion, f)
 	if plain == nil || err != nil {
 		return "", errDigestMismatch
 	}
-	if got, err := digest.FromReader(plain); err != nil || got != want {
+	got, err := digest.FromReader(plain)
+	if errors.Is(err, inputlimit.ErrExceeded) {
+		return "", err
+	}
+	if err != nil || got != want {
 		return "", errDigestMismatch
 	}
 	compression, err := imagearchive.DetectCompression(f)

@@ -5,7 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testzstd"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
@@ -64,4 +67,23 @@ func TestRead_VerifiesASharedDockerLayerOnce(t *testing.T) {
 	if images, err := Read(tree); len(images) != 10 || layer.reads != 1 {
 		t.Errorf("got %d images and error %v after %d reads, want 10 images after 1 read", len(images), err, layer.reads)
 	}
+}
+
+func TestRead_CompressedLayersShareOneLimit(t *testing.T) {
+	layer := testzstd.Zeros(nil, 300<<20)
+	plain, err := archive.Decompressed(archive.Bytes(layer))
+	if err != nil {
+		t.Fatal(err)
+	}
+	diffID, err := digest.FromReader(plain)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tree := archive.Tree{
+		"manifest.json": archive.Bytes([]byte(`[{"RepoTags":["a:1"],"Config":"config","Layers":["first","second"]}]`)),
+		"config":        archive.Bytes([]byte(`{"rootfs":{"diff_ids":[` + repeatElement(`"`+diffID.String()+`"`, 2) + `]}}`)),
+		"first":         archive.Bytes(layer),
+		"second":        archive.Bytes(layer),
+	}
+	testalloc.WantRefusal(t, "second: it expands", 8, func() error { _, err := Read(tree); return err })
 }
