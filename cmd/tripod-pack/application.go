@@ -40,9 +40,10 @@ peer adds its images to the supply and applies its manifests.`,
 			r.Source, r.Kubernetes = args[0], kubernetesVersion()
 			r.Notice = func(text string) { fmt.Fprintln(c.ErrOrStderr(), text) }
 			file, err := application.Make(c.Context(), r, cmp.Or(dir, "."))
-			if err == nil {
-				fmt.Fprintln(c.OutOrStdout(), file)
+			if err != nil {
+				return err
 			}
+			_, err = fmt.Fprintln(c.OutOrStdout(), file)
 			return err
 		},
 	})

@@ -64,6 +64,9 @@ func (r Recipe) chartContents(ctx context.Context, source string) (sourceContent
 	if ctx.Err() != nil {
 		return sourceContents{}, ctx.Err()
 	}
+	if errors.Is(err, inputlimit.ErrExceeded) {
+		return sourceContents{}, err
+	}
 	if err != nil { // Some charts refuse an upgrade unless they are given the passwords of the installation.
 		r.printNotice("this package can be installed, but cannot upgrade an earlier version: %v", err)
 		c.UpgradeError, upgrade = err.Error(), install
@@ -146,14 +149,18 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 		return out, err
 	}
 	functions = maps.Clone(functions)
+	var lookups []string // Templates that exceed a limit may still add to it after this function has returned.
 	functions["lookup"] = func(_, kind, _, name string) map[string]any {
-		out.lookups = append(out.lookups, kind+" "+name)
+		lookups = append(lookups, kind+" "+name)
 		return map[string]any{}
 	}
-	files, err := engine.Engine{CustomTemplateFuncs: functions}.RenderWithContext(ctx, c, top)
+	files, err := executeTemplates(ctx, func() (map[string]string, error) {
+		return engine.Engine{CustomTemplateFuncs: functions}.RenderWithContext(ctx, c, top)
+	})
 	if err != nil {
 		return out, err
 	}
+	out.lookups = lookups
 	maps.DeleteFunc(files, func(name, _ string) bool { return strings.HasSuffix(name, "NOTES.txt") })
 	if err := checkRenderedLimits(files); err != nil {
 		return out, err

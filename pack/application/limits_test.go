@@ -7,8 +7,15 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"text/template"
+	"time"
 
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testyaml"
 )
@@ -76,4 +83,36 @@ func TestBuildKustomization_RefusesAResourcePastALimit(t *testing.T) {
 
 func TestLoadValues_RefusesFilesPastALimit(t *testing.T) {
 	testyaml.WantFilesRefused(t, func(path string) error { _, err := Recipe{Values: []string{path}}.loadValues(); return err })
+}
+
+func TestRender_RefusesTemplatesPastALimit(t *testing.T) {
+	for want, bytes := range map[string]int{"run for more than": 0, "GiB of memory": 2 * maxTemplateMemory} {
+		dir := writeSource(t, map[string]string{"Chart.yaml": minimalChart, "templates/a.yaml": "{{ work }}"})
+		synctest.Test(t, func(t *testing.T) {
+			// This stands for a loop. It does not touch its memory, and the bubble's clock runs while it waits.
+			work := func() int {
+				memory := make([]byte, bytes)
+				select {
+				case <-t.Context().Done():
+				case <-time.After(time.Hour):
+				}
+				runtime.KeepAlive(memory)
+				return 0
+			}
+			_, err := Recipe{Name: "a", Kubernetes: "1.37.0"}.render(t.Context(), dir, applications.ForInstall, template.FuncMap{"work": work})
+			if !errors.Is(err, inputlimit.ErrExceeded) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want an error with %q", err, want)
+			}
+		})
+	}
+}
+
+func TestChartContents_LimitOfTheUpgradeIsNotTakenForARefusal(t *testing.T) {
+	const object = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+	text := object + "{{ if .Release.IsUpgrade }}\n" + testyaml.Aliases() + "\n{{ end }}"
+	dir := writeSource(t, map[string]string{"Chart.yaml": minimalChart, "templates/a.yaml": text})
+	r := Recipe{Name: "a", Kubernetes: "1.37.0", Notice: func(string) {}}
+	if _, err := r.chartContents(t.Context(), dir); !errors.Is(err, inputlimit.ErrExceeded) {
+		t.Errorf("got %v, want the chart refused", err)
+	}
 }
