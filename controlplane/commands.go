@@ -68,15 +68,15 @@ func ReadLiveState(dir string) (*raftfsm.Offline, error) { return supportbundle.
 // AmendRestoredState edits the state with which a restored cluster begins, so that no volume is mounted twice or deleted,
 // no finished work runs again, and no pod has an address that is not confirmed. replaced is the state before the restore,
 // or nil if that is lost or older than the snapshot. A failure is reported to out and does not stop the restore, which may
-// be the only way to get the cluster back.
-func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
-	amend.State(ctx, restored, replaced, encryptionConfig, out)
+// be the only way to get the cluster back. The result is false after a failure.
+func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
+	return amend.State(ctx, restored, replaced, encryptionConfig, out)
 }
 
 // ProtectVolumes is the part of AmendRestoredState that a recovery needs too: no node mounts a volume that another node
 // may still have mounted, and no volume is deleted that may have been rescued since.
-func ProtectVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
-	amend.ProtectVolumes(ctx, restored, replaced, encryptionConfig, out)
+func ProtectVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
+	return amend.ProtectVolumes(ctx, restored, replaced, encryptionConfig, out)
 }
 
 // ReportReruns tells the operator which pods, Jobs and CronJobs of a snapshot have work that may have been done since.

@@ -14,6 +14,8 @@ import (
 type Status struct {
 	Items []ItemStatus      `json:"items"`
 	Peers []BlobStoreStatus `json:"peers"`
+	// UsersError is set if the users of the items could not be listed, so that NeededBy may be missing.
+	UsersError string `json:"usersError,omitempty"`
 }
 
 // ItemStatus is the status of one package or image.
@@ -131,7 +133,10 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 		})
 	}
 	local := k.localStatusWithKeys()
-	needs, _ := k.Needs(ctx) // the list is still useful without NeededBy
+	needs, err := k.Needs(ctx)
+	if err != nil { // The list is still useful without NeededBy.
+		s.UsersError = err.Error()
+	}
 	needed := c.usersByNeededItem(newOwnershipGraph(c.Items), needs)
 	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
@@ -141,7 +146,7 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 		if i.IsPackage() {
 			item.Kind = "package"
 		}
-		if counter := idle[name]; counter.Hours > 0 && counter.Serial == i.Serial && item.NeededBy == "" && k.Keep > 0 {
+		if counter := idle[name]; counter.Hours > 0 && counter.Serial == i.Serial && item.NeededBy == "" && s.UsersError == "" && k.Keep > 0 {
 			item.HoursLeft = max(1, int(k.Keep/time.Hour)-counter.Hours)
 		}
 		s.Items = append(s.Items, item)

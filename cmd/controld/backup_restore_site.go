@@ -32,6 +32,8 @@ type siteRestore struct {
 	keyFile  string
 	revision *enroll.Revision
 	options  enroll.RestoreOptions
+	// incomplete is set after a failure that must not stop the restore.
+	incomplete bool
 }
 
 func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
@@ -120,16 +122,18 @@ func (r *siteRestore) confirmAndRestore(c *cobra.Command, files sitefiles.Reader
 	watcher.Show("downloading the supply and the hosts' configuration files")
 	if err := files.InstallHostFiles(ctx, r.options.Config.StateDir); err != nil && ctx.Err() == nil {
 		c.PrintErrf("warning: the old hosts' configuration files are not restored: %v\n", err)
+		r.incomplete = true
 	}
 	err := files.InstallSupply(ctx, r.options.Config.StateDir, func(p sitebackup.Progress) { watcher.ShowDetail(formatBackupProgress(p)) })
 	if errors.Is(err, restic.ErrDamaged) { // All sets share the supply's data, so another set would not help.
 		c.PrintErrf("warning: some packages or images are lost: add their bundles again with `controld supply add`: %v\n", err)
-		err = nil
+		r.incomplete = true
+	} else if err != nil {
+		return err
 	}
-	if err == nil {
-		err = r.enroll(ctx, out, true, false)
-	}
-	if err != nil {
+	if err := r.enroll(ctx, out, true, false); errors.Is(err, enroll.ErrIncomplete) {
+		r.incomplete = true
+	} else if err != nil {
 		return err
 	}
 	return r.finish(c)
@@ -138,13 +142,13 @@ func (r *siteRestore) confirmAndRestore(c *cobra.Command, files sitefiles.Reader
 func (r *siteRestore) finish(c *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 	defer cancel()
-	result := clusterRestoreResult{Source: r.options.BackupSet.ID, Alone: r.options.Alone}
+	result := clusterRestoreResult{Source: r.options.BackupSet.ID, Alone: r.options.Alone, Incomplete: r.incomplete}
 	if result.Alone {
 		return printClusterRestore(ctx, c, result, false)
 	}
 	cfg := r.options.Config
-	if err := cancelRestoredUpgrade(ctx, admin, cli.ProgressWriter(c)); err != nil {
-		c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
+	if !endRestoredUpgrade(ctx, c) {
+		result.Incomplete = true
 	}
 	if path := cfg.BackupDirectory.Path; path != "" && !belongsToControld(filepath.Join(path, sitebackup.RootDir)) {
 		c.PrintErrf("warning: the backups belong to another user ID than controld has on this host: run `chown -R controld: %s`\n", path)

@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -101,6 +103,11 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // run runs a command line against the daemon, as helptest.Run does.
 func (d *fakeDaemon) run(t *testing.T, line, typed string) helptest.Result {
 	t.Helper()
+	return d.runProgram(t, root(), line, typed)
+}
+
+func (d *fakeDaemon) runProgram(t *testing.T, program *cobra.Command, line, typed string) helptest.Result {
+	t.Helper()
 	dir := t.TempDir()
 	t.Chdir(dir)
 	listener, err := net.Listen("unix", "socket")
@@ -121,7 +128,7 @@ func (d *fakeDaemon) run(t *testing.T, line, typed string) helptest.Result {
 	if err := os.WriteFile(adminKubeconfigPath, fmt.Appendf(nil, kubeconfig, api.URL), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return helptest.Run(t, root(), "--config=config "+line, typed)
+	return helptest.Run(t, program, "--config=config "+line, typed)
 }
 
 func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {

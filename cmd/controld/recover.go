@@ -22,7 +22,9 @@ confirmation, create a new cluster from this data, with this host as its
 first peer.
 
 Use it only if the cluster has lost its quorum permanently, and only on one
-peer: the one with the most recent data.`,
+peer: the one with the most recent data.
+
+The exit code is 2 if the cluster runs, but some volumes could not be checked.`,
 		Example: `  # Show what would be recovered
   controld recover --dry-run
 
@@ -44,6 +46,9 @@ peer: the one with the most recent data.`,
 				})
 				if errors.Is(err, enroll.ErrNoLiveState) {
 					return cli.PreviewUnavailable(err)
+				}
+				if errors.Is(err, enroll.ErrIncomplete) {
+					return cli.Exit(cli.ExitDegraded, err)
 				}
 				return err
 			})

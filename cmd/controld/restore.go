@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -29,22 +31,57 @@ type clusterRestoreResult struct {
 	// Source is the snapshot or the backup set.
 	Source string `json:"source"`
 	Alone  bool   `json:"alone,omitempty"`
+	// Incomplete reports that the cluster runs, but that a protective step of the restore has failed.
+	Incomplete bool `json:"incomplete,omitempty"`
 	// Tokens are created after a restore with the recovery key, whose other hosts may be new too.
 	Tokens map[pki.Role]peer.TokenResponse `json:"tokens,omitempty"`
 }
 
-// printClusterRestore ends the output of a restore that has succeeded.
+// printClusterRestore ends the output of a restore after which the cluster runs.
 func printClusterRestore(ctx context.Context, c *cobra.Command, result clusterRestoreResult, withTokens bool) (err error) {
 	roles := []pki.Role{pki.RolePeer, pki.RoleNode}
-	if withTokens && !cli.JSON(c) {
-		return printJoinLines(ctx, c, roles, 0)
+	switch {
+	case withTokens && cli.JSON(c):
+		result.Tokens, err = createJoinTokens(ctx, roles, peer.TokenRequest{})
+	case withTokens:
+		err = printJoinLines(ctx, c, roles, 0)
 	}
-	if withTokens {
-		if result.Tokens, err = createJoinTokens(ctx, roles, peer.TokenRequest{}); err != nil {
-			return err
-		}
+	if err != nil {
+		return fmt.Errorf("the cluster is restored, but its join tokens could not be created: %w: run `controld token`", err)
 	}
-	return cli.Print(c, result, nil)
+	if err := cli.Print(c, result, nil); err != nil {
+		return err
+	}
+	if result.Incomplete {
+		return cli.Exit(cli.ExitDegraded, enroll.ErrIncomplete)
+	}
+	return nil
+}
+
+// endRestoredUpgrade cancels an upgrade that was running in the snapshot. It returns false after a warning.
+func endRestoredUpgrade(ctx context.Context, c *cobra.Command) bool {
+	err := cancelRestoredUpgrade(ctx, admin, cli.ProgressWriter(c))
+	if err != nil {
+		c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
+	}
+	return err == nil
+}
+
+// finishSnapshotRestore runs the steps of `snapshot restore` that need the new cluster, and prints the result.
+func finishSnapshotRestore(c *cobra.Command, snapshot string, o enroll.RestoreOptions, incomplete bool) error {
+	result := clusterRestoreResult{Source: snapshot, Alone: o.Alone, Incomplete: incomplete}
+	if o.Alone {
+		return printClusterRestore(c.Context(), c, result, false)
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
+	defer cancel()
+	if !endRestoredUpgrade(ctx, c) {
+		result.Incomplete = true
+	}
+	if o.Config.HasBackupDestination() {
+		c.PrintErrln("warning: backups are stopped until you run `controld backup init --recovery-key FILE --take-over`")
+	}
+	return printClusterRestore(ctx, c, result, o.RecoveryKey != "")
 }
 
 func restoreCommand(f *flags) *cobra.Command {
@@ -60,7 +97,8 @@ func restoreCommand(f *flags) *cobra.Command {
 			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
 			"other peers set their data aside and rejoin automatically, so run the command on\n" +
 			"one peer only. The snapshot is verified and decrypted before anything is changed.\n" +
-			"Keys, revocations and finished Jobs are not rolled back.\n\n" +
+			"Keys, revocations and finished Jobs are not rolled back. The exit code is 2 if\n" +
+			"the cluster runs, but some of its state could not be checked or kept.\n\n" +
 			"With --namespace, the cluster keeps running. The namespace's deleted objects are\n" +
 			"created again, its changed objects are reverted, and newer objects are kept.\n" +
 			"PVCs are bound to their old volumes if those still exist. The exit code is then\n" +
@@ -101,28 +139,20 @@ func restoreCommand(f *flags) *cobra.Command {
 				return err
 			}
 			defer done()
+			o := enroll.RestoreOptions{
+				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name,
+				Alone: alone, DiscardUnreadableSecrets: discardSecrets,
+				Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, CheckSettings: controlplane.CheckFeatureGates,
+			}
 			restored, err := confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
-				return enroll.Restore(ctx, enroll.RestoreOptions{
-					Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: confirmed, DryRun: dryRun, Out: out,
-					Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, DiscardUnreadableSecrets: discardSecrets,
-					CheckSettings: controlplane.CheckFeatureGates,
-				})
+				o.Yes, o.DryRun, o.Out = confirmed, dryRun, out
+				return enroll.Restore(ctx, o)
 			})
-			if !restored {
+			incomplete := errors.Is(err, enroll.ErrIncomplete)
+			if !restored && !incomplete {
 				return err
 			}
-			if alone {
-				return printClusterRestore(c.Context(), c, clusterRestoreResult{Source: args[0], Alone: true}, false)
-			}
-			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
-			defer cancel()
-			if err := cancelRestoredUpgrade(ctx, admin, cli.ProgressWriter(c)); err != nil {
-				c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
-			}
-			if cfg.HasBackupDestination() {
-				c.PrintErrln("warning: backups are stopped until you run `controld backup init --recovery-key FILE --take-over`")
-			}
-			return printClusterRestore(ctx, c, clusterRestoreResult{Source: args[0]}, key != "")
+			return finishSnapshotRestore(c, args[0], o, incomplete)
 		},
 	})
 	rev = revisionFlags(c)

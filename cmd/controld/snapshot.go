@@ -201,8 +201,9 @@ func inspectCommand(f *flags) *cobra.Command {
 	c := cli.Reporting(&cobra.Command{
 		Use:   "inspect SNAPSHOT",
 		Short: "Check a snapshot's integrity and show its metadata",
-		Long: "Read the whole snapshot, run the same checks as a restore, and print its\n" +
-			"revision, size and origin.\n\n" +
+		Long: "Read the whole snapshot, check its checksum and structure, and print its\n" +
+			"revision, size and origin. `controld snapshot verify` also checks that it can\n" +
+			"restore the cluster.\n\n" +
 			whichSnapshot,
 		Example:           "  controld snapshot inspect /mnt/backup/cluster.db",
 		ValidArgsFunction: f.completeSnapshots,

@@ -27,16 +27,20 @@ import (
 // supplyClient returns a client for the local peer's supply. It fails if controld is not running on this host.
 func supplyClient(ctx context.Context) (supply.Client, error) {
 	_, err := hostapi.Call(ctx, admin, supply.BlobStoreRoute, hostapi.None{})
-	return supply.Client{HTTP: admin.HTTP(), URL: "http://controld"}, err
+	return localSupply(), err
 }
 
-func supplyCommand() *cobra.Command {
+func localSupply() supply.Client { return supply.Client{HTTP: admin.HTTP(), URL: "http://controld"} }
+
+func supplyCommand(f *flags) *cobra.Command {
 	c := cli.Reporting(&cobra.Command{
 		Use:   "supply",
 		Short: "List the contents of the built-in registry and apt repository",
 		Long: `List the images and packages in the supply, which is the container registry and
 apt repository that the peers serve. Also show what uses each item, and the disk
-space of each peer. The signer is unknown if an earlier release added the item.`,
+space of each peer. The signer is unknown if an earlier release added the item.
+
+The exit code is 2 if a peer does not answer, or the users cannot be listed.`,
 		Example: "  controld supply",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -44,11 +48,14 @@ space of each peer. The signer is unknown if an earlier release added the item.`
 			if err != nil {
 				return err
 			}
-			return cli.Print(c, s, func(w io.Writer) error { return printSupply(w, s) })
+			if err := cli.Print(c, s, func(w io.Writer) error { return printSupply(w, s) }); err != nil {
+				return err
+			}
+			return checkSupplyStatusIsComplete(s)
 		},
 	})
 	cli.AddExplicitForm(c, "list", "  controld supply list -o json")
-	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(), cli.Disruptive(&cobra.Command{
+	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(f), cli.Disruptive(&cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove unused packages or images",
 		Long: `Remove images, or packages given as NAME or NAME_VERSION, from the supply. Items
@@ -91,6 +98,18 @@ func supplyStatus(ctx context.Context) (supply.Status, error) {
 		return supply.Status{}, err
 	}
 	return client.Status(ctx)
+}
+
+func checkSupplyStatusIsComplete(s supply.Status) error {
+	if s.UsersError != "" {
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("cannot tell what uses the items: %s: run this again, or see `controld status`", s.UsersError))
+	}
+	for _, p := range s.Peers {
+		if p.Error != "" {
+			return cli.Exit(cli.ExitDegraded, fmt.Errorf("cannot tell what peer %s has: %s: run this again, or see `controld status`", p.Name, p.Error))
+		}
+	}
+	return nil
 }
 
 func supplyKeepCommand() *cobra.Command {

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -10,29 +11,30 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
-func supplyKeysCommand() *cobra.Command {
+func supplyKeysCommand(f *flags) *cobra.Command {
 	c := cli.Reporting(&cobra.Command{
 		Use:   "keys",
 		Short: "List the signing keys that this peer trusts or has revoked",
 		Long: `List this peer's trusted and revoked signing keys for the supply. Each peer has
 its own trusted keys, and all share the revocations. In a hardened cluster,
 Tripod's packages need a key of the scope tripod, and the base system's need one
-of the scope system or tripod.`,
+of the scope system or tripod.
+
+The exit code is 2 if a key file or the cluster's revocations cannot be read.`,
 		Example: "  controld supply keys",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			keys, err := hostSigningKeys(c.Context()).ListWithRevoked()
-			if err != nil && len(keys) == 0 {
-				return fmt.Errorf("%w: run this command as root", err)
+			revoked, clusterErr := clusterRevocations(c.Context())
+			keys, fileErr := signingkeys.Store{RevokedInCluster: revoked}.ListWithRevoked()
+			if fileErr != nil && len(keys) == 0 {
+				return fmt.Errorf("%w: run this command as root", fileErr)
 			}
-			if err != nil {
-				c.PrintErrln("warning:", err)
-			}
-			return cli.Print(c, append([]signingkeys.Key{}, keys...), func(w io.Writer) error {
+			err := cli.Print(c, append([]signingkeys.Key{}, keys...), func(w io.Writer) error {
 				t := cli.NewTable(w, "NAME", "SCOPE", "FINGERPRINT", "STATE")
 				for _, k := range keys {
 					state := "trusted"
@@ -43,9 +45,18 @@ of the scope system or tripod.`,
 				}
 				return t.Flush()
 			})
+			switch {
+			case err != nil:
+				return err
+			case fileErr != nil:
+				return cli.Exit(cli.ExitDegraded, fileErr)
+			case clusterErr != nil && f.mayBePeer():
+				return cli.Exit(cli.ExitDegraded, fmt.Errorf("another peer may have revoked one of these keys: %v", clusterErr))
+			}
+			return nil
 		},
 	})
-	c.AddCommand(supplyKeysAddCommand(), supplyKeysRemoveCommand(), supplyKeysReplaceCommand())
+	c.AddCommand(supplyKeysAddCommand(), supplyKeysRemoveCommand(f), supplyKeysReplaceCommand(f))
 	return c
 }
 
@@ -79,13 +90,15 @@ revoked key unless you pass --undo-revocation.`,
 	return c
 }
 
-func supplyKeysRemoveCommand() *cobra.Command {
+func supplyKeysRemoveCommand(f *flags) *cobra.Command {
 	return cli.Disruptive(&cobra.Command{
 		Use:   "remove KEY",
 		Short: "Revoke a signing key in the whole cluster",
 		Long: `Revoke the key with the given name or fingerprint, even if a package installs
 it. All peers refuse it from then on. The items that it signed stay in the
-supply.`,
+supply.
+
+The exit code is 2 if the revocation holds only on this peer so far.`,
 		Example:           "  controld supply keys remove site.key",
 		ValidArgsFunction: cli.Positional(completeSigningKeys),
 		Args:              cobra.ExactArgs(1),
@@ -101,21 +114,23 @@ supply.`,
 				return err
 			}
 			old, err := signingkeys.Store{}.Revoke(args[0])
-			if err == nil {
-				storeRevocation(c, old)
+			if err != nil {
+				return err
 			}
-			return err
+			return storeRevocation(c, f, old)
 		},
 	})
 }
 
-func supplyKeysReplaceCommand() *cobra.Command {
+func supplyKeysReplaceCommand(f *flags) *cobra.Command {
 	return cli.Disruptive(&cobra.Command{
 		Use:   "replace KEY FILE",
 		Short: "Replace a signing key on this peer",
 		Long: `Trust the public key in FILE with the scope of KEY, and revoke KEY, which is a
 name or a fingerprint. Run this on every peer. The items that the old key signed
-stay in the supply.`,
+stay in the supply.
+
+The exit code is 2 if the revocation holds only on this peer so far.`,
 		Example:           "  controld supply keys replace tripod-archive-keyring tripod-2027.gpg",
 		ValidArgsFunction: cli.Positional(completeSigningKeys, cli.Files),
 		Args:              cobra.ExactArgs(2),
@@ -134,10 +149,10 @@ stay in the supply.`,
 			}
 			old, added, err := hostSigningKeys(c.Context()).Replace(args[0], args[1])
 			printAddedKeys(c.OutOrStdout(), added)
-			if err == nil {
-				storeRevocation(c, old)
+			if err != nil {
+				return err
 			}
-			return err
+			return storeRevocation(c, f, old)
 		},
 	})
 }
@@ -150,31 +165,52 @@ func printAddedKeys(w io.Writer, keys []signingkeys.Key) {
 
 // hostSigningKeys returns this host's keys with the cluster's revocations. The keys can also be managed while controld is
 // down, when nothing can be added to the supply.
-func hostSigningKeys(ctx context.Context) (keys signingkeys.Store) {
+func hostSigningKeys(ctx context.Context) signingkeys.Store {
+	revoked, _ := clusterRevocations(ctx) // The peer applies them in any case when something is added.
+	return signingkeys.Store{RevokedInCluster: revoked}
+}
+
+// clusterRevocations returns the fingerprints of the revoked keys. With an error, some may be missing.
+func clusterRevocations(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if client, err := supplyClient(ctx); err == nil {
-		if status, err := client.BlobStoreStatus(ctx); err == nil {
-			keys.RevokedInCluster = status.SigningKeys.Revoked
-		}
+	client, err := supplyClient(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return keys
+	status, err := client.BlobStoreStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if status.Error != "" {
+		return status.SigningKeys.Revoked, errors.New(status.Error)
+	}
+	return status.SigningKeys.Revoked, nil
+}
+
+// mayBePeer is false on a host that has not joined a cluster, where there is no other peer to hear from or to tell.
+func (f *flags) mayBePeer() bool {
+	cfg, err := f.load()
+	if err != nil {
+		return true
+	}
+	_, err = peer.ReadIdentity(cfg.StateDir)
+	return !errors.Is(err, peer.NoIdentity)
 }
 
 // storeRevocation passes a revocation on to the cluster, and prints where it holds.
-func storeRevocation(c *cobra.Command, k signingkeys.Key) {
+func storeRevocation(c *cobra.Command, f *flags, k signingkeys.Key) error {
 	_, _ = fmt.Fprintf(c.OutOrStdout(), "this peer no longer trusts %s\n", k.Signer)
+	if !f.mayBePeer() {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(c.Context(), 30*time.Second)
 	defer cancel()
-	client, err := supplyClient(ctx)
-	if err == nil {
-		err = client.StoreRevocations(ctx)
+	if err := localSupply().StoreRevocations(ctx); err != nil {
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the other peers trust the key until this peer runs with a quorum: %v", err))
 	}
-	if err != nil {
-		c.PrintErrln("warning: the other peers learn of the revocation only when this peer runs with a quorum:", err)
-		return
-	}
-	_, _ = fmt.Fprintln(c.OutOrStdout(), "The revocation is stored in the cluster. `controld supply list` marks the items that the key signed.")
+	_, err := fmt.Fprintln(c.OutOrStdout(), "The revocation is stored in the cluster. `controld supply list` marks the items that the key signed.")
+	return err
 }
 
 // formatProvenance names an item's signer with the last 16 digits of its fingerprint.

@@ -33,7 +33,7 @@ func verifyCommand(f *flags) *cobra.Command {
 			"Exit codes:\n" +
 			"  0  the snapshot is fully usable\n" +
 			"  1  the snapshot is damaged, empty or incompatible, or the command failed\n" +
-			"  2  some objects cannot be read, or the recovery key does not match",
+			"  2  some objects or the sealed document cannot be read with the given keys",
 		Example:           "  controld snapshot verify /mnt/backup/cluster.db --recovery-key recovery.key",
 		ValidArgsFunction: f.completeSnapshots,
 		Args:              cobra.ExactArgs(1),
@@ -64,22 +64,29 @@ func verifyCommand(f *flags) *cobra.Command {
 			if err := cli.Print(c, r, func(w io.Writer) error { return printReport(w, r) }); err != nil {
 				return err
 			}
-			switch {
-			case key != nil && !r.Document.Found:
-				return cli.Exit(cli.ExitDegraded, fmt.Errorf("the snapshot has no sealed document for the recovery key to decrypt"))
-			case key != nil && !r.Document.Opened:
-				return cli.Exit(cli.ExitDegraded, fmt.Errorf("cannot decrypt the sealed document: %s", r.Document.Error))
-			case r.Unreadable > 0 && r.Document.Found && !r.Document.Opened:
-				return cli.Exit(cli.ExitDegraded, fmt.Errorf("%d objects cannot be read with the keys of this host: add --recovery-key FILE to check them with the keys in the snapshot", r.Unreadable))
-			case r.Unreadable > 0 && (key == nil || r.Lost > 0): // a restore with the recovery key also has the sealed encryption keys
-				return cli.Exit(cli.ExitDegraded, fmt.Errorf("%d objects cannot be read with the keys of this host, and %d of them not with the keys in the sealed document either: %s", r.Unreadable, r.Lost, r.Because))
-			}
-			return nil
+			return verifyOutcome(r, key != nil)
 		},
 	})
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; checks that the key decrypts the sealed document")
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
+}
+
+// verifyOutcome returns an error unless the report shows a snapshot that is fully usable.
+func verifyOutcome(r backup.Report, withKey bool) error {
+	switch {
+	case withKey && !r.Document.Found:
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the snapshot has no sealed document for the recovery key to decrypt"))
+	case withKey && !r.Document.Opened:
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("cannot decrypt the sealed document: %s", r.Document.Error))
+	case r.Unreadable > 0 && r.Document.Found && !r.Document.Opened:
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("%d objects cannot be read with the keys of this host: add --recovery-key FILE to check them with the keys in the snapshot", r.Unreadable))
+	case r.Unreadable > 0 && (!withKey || r.Lost > 0): // a restore with the recovery key also has the sealed encryption keys
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("%d objects cannot be read with the keys of this host, and %d of them not with the keys in the sealed document either: %s", r.Unreadable, r.Lost, r.Because))
+	case r.Document.Error != "":
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the sealed document is not verified: %s", r.Document.Error))
+	}
+	return nil
 }
 
 func printReport(w io.Writer, r backup.Report) error {

@@ -71,8 +71,12 @@ type RestoreOptions struct {
 }
 
 // AmendFunc edits the state with which a new cluster begins, before anything serves it. replaced is this host's state
-// before the restore, or nil. encryptionConfig is the path of the keys of encryption at rest, or empty.
-type AmendFunc func(ctx context.Context, state, replaced *store.Store, encryptionConfig string, out io.Writer)
+// before the restore, or nil. encryptionConfig is the path of the keys of encryption at rest, or empty. It returns false if it has
+// reported a failure to out.
+type AmendFunc func(ctx context.Context, state, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool)
+
+// ErrIncomplete means that the new cluster runs, but that a step failed which protects it from the effects of the rollback.
+var ErrIncomplete = errors.New("the cluster is running, but some of its state could not be checked or kept: act on the warnings above")
 
 // ErrNotConfirmed is returned when nothing was changed as nobody confirmed it.
 var ErrNotConfirmed = errUnchanged
@@ -90,7 +94,7 @@ func unconfirmedResult(dryRun bool) error {
 // Restore makes the peer on this host the first of a new cluster that holds what a
 // snapshot does, and returns when it serves. The other peers of the cluster that is
 // replaced follow by themselves when the new one meets them. The snapshot is read
-// and checked before anything is touched.
+// and checked before anything is touched. The cluster also serves after ErrIncomplete.
 func Restore(ctx context.Context, o RestoreOptions) error {
 	if err := asRoot(); err != nil {
 		return err
@@ -163,7 +167,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if o.DryRun || !o.Yes {
 		if o.ReadLiveState == nil {
 			announceSecurityChange(o.Config.StateDir, s, nil, say)
-		} else if err := o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say); err != nil {
+		} else if _, err := o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say); err != nil {
 			return err
 		}
 		return unconfirmedResult(o.DryRun)
@@ -185,7 +189,8 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		return again(err)
 	}
 	old := o.readReplaced(r, info, say)
-	if err := o.prepareState(ctx, s, old.Store, info.Revision, r, keys, say); err != nil {
+	complete, err := o.prepareState(ctx, s, old.Store, info.Revision, r, keys, say)
+	if err != nil {
 		return again(err)
 	}
 	if o.BackupSet != nil && !o.Alone {
@@ -199,6 +204,9 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	if err := timeline.Append(o.Config.StateDir, timeline.KindRestore, "cluster", "The cluster was restored from snapshot "+filepath.Base(o.Path)); err != nil {
 		say("warning: the restore succeeded, but is missing from the timeline: %v\n", err)
+	}
+	if !complete {
+		return ErrIncomplete
 	}
 	return nil
 }
@@ -345,10 +353,14 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 	if err := old.Store.Rebase(o.Revision.Bump, o.Revision.MarkCompacted); err != nil {
 		return again(err)
 	}
-	if o.Amend != nil {
-		o.Amend(ctx, old.Store, nil, o.Config.EncryptionConfig, o.Out)
+	complete := o.Amend == nil || o.Amend(ctx, old.Store, nil, o.Config.EncryptionConfig, o.Out)
+	if err := begin(ctx, svc, o.Config, id, old, old.Successor(old.Held(), false), old.Store, o.Out, again); err != nil {
+		return err
 	}
-	return begin(ctx, svc, o.Config, id, old, old.Successor(old.Held(), false), old.Store, o.Out, again)
+	if !complete {
+		return ErrIncomplete
+	}
+	return nil
 }
 
 // ErrNoLiveState means that the dry run of a recovery failed, for example for lack of memory. A recovery needs no copy.

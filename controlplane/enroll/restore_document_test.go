@@ -32,7 +32,7 @@ func restoreInMemory(t *testing.T, o RestoreOptions, s, replaced *store.Store) (
 		err = o.keepSecretsReadable(t.Context(), s, keys, printf)
 	}
 	if err == nil {
-		err = o.prepareState(t.Context(), s, replaced, revision, r, keys, printf)
+		_, err = o.prepareState(t.Context(), s, replaced, revision, r, keys, printf)
 	}
 	return out.String(), err
 }

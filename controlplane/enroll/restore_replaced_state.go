@@ -57,10 +57,11 @@ func (o *RestoreOptions) readReplacedForPreview(r restoreTarget, printf func(str
 
 // prepareState turns the snapshot s into the first state of the new cluster, and prints what differs from a plain
 // rollback. It changes only s, so that the preview can run it too. replaced is nil if that state is lost.
-func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, r restoreTarget, keys *restoreKeys, printf func(string, ...any)) error {
+// complete is false if a step has failed that must not stop the restore.
+func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, r restoreTarget, keys *restoreKeys, printf func(string, ...any)) (complete bool, err error) {
 	announceSecurityChange(o.Config.StateDir, s, replaced, printf)
 	if err := o.Revision.raiseAbove(s, replaced, printf); err != nil {
-		return err
+		return false, err
 	}
 	// The revision of another cluster, whose sealed document this peer cannot open, is not comparable.
 	if replaced != nil && r.sealedDocument != nil && replaced.Revision() < snapshotRevision {
@@ -68,30 +69,33 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	}
 	if !r.isNewHost {
 		if err := o.keepCurrentKeys(s, replaced, r, keys, printf); err != nil {
-			return err
+			return false, err
 		}
 	}
 	if o.Alone {
-		return nil
+		return true, nil
 	}
+	complete = true
 	if err := o.carryForward(ctx, s, replaced, snapshotRevision, keys, printf); err != nil {
 		printf("warning: a revocation may be undone, a generated password may be lost, or a hook may run again, because a record cannot be read: %.500s\n", err)
+		complete = false
 	}
 	if err := restorestate.HoldUnfinishedApplications(ctx, s, keys.Keyring); err != nil {
 		printf("warning: the Jobs of an application may run again, because its record cannot be read: %.500s\n", err)
+		complete = false
 	}
-	if o.Amend != nil {
-		o.Amend(ctx, s, replaced, keys.Active.Path, o.Out)
+	if o.Amend != nil && !o.Amend(ctx, s, replaced, keys.Active.Path, o.Out) {
+		complete = false
 	}
 	networks, err := r.id.Cluster.Networks()
 	if err != nil {
-		return err
+		return false, err
 	}
 	overlapping, _ := restorestate.OverlappingServiceCIDRs(ctx, s, keys.Keyring, networks.Pods) // `noded status` reports them too.
 	for _, name := range overlapping {
 		printf("warning: the ServiceCIDR %s overlaps the pod network: delete it afterwards, and recreate the Services that have its addresses\n", name)
 	}
-	return nil
+	return complete, nil
 }
 
 func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, keys *restoreKeys, printf func(string, ...any)) error {

@@ -20,9 +20,9 @@ func reportFailoverRisk(restored *store.Store, out io.Writer) {
 }
 
 // keepFailovers keeps a restore from moving StatefulSet pods back to nodes that were fenced after the snapshot.
-func keepFailovers(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
+func keepFailovers(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
 	if !fencing.EnabledIn(restored) && !fencing.EnabledIn(replaced) {
-		return
+		return true
 	}
 	kept, rolledBack, err := restorestate.KeepMovedPods(ctx, restored, replaced, encryptionConfig)
 	if len(kept)+len(rolledBack) > 0 {
@@ -32,10 +32,11 @@ func keepFailovers(ctx context.Context, restored, replaced *store.Store, encrypt
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked and may move back to their old nodes, such as %s\n", firstError(err))
 	}
+	return err == nil
 }
 
 // keepNodesDown keeps a restore from moving workloads back to nodes that are fenced or switched off.
-func keepNodesDown(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
+func keepNodesDown(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
 	down, err := restorestate.KeepNodesDown(ctx, restored, replaced, encryptionConfig)
 	if len(down.Fenced)+len(down.SwitchedOff) > 0 {
 		_, _ = fmt.Fprint(out, "Some nodes were down before the restore, and stay NotReady until they report again:\n",
@@ -46,4 +47,5 @@ func keepNodesDown(ctx context.Context, restored, replaced *store.Store, encrypt
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: pods may return to nodes that are down, because some objects could not be checked, such as %s\n", firstError(err))
 	}
+	return err == nil
 }

@@ -27,7 +27,7 @@ func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig s
 }
 
 // preventReruns keeps Jobs, CronJobs and unscheduled pods from repeating their work, and names those that need a decision.
-func preventReruns(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
+func preventReruns(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
 	held, err := restorestate.PreventReruns(ctx, restored, replaced, encryptionConfig, time.Now())
 	printSection(out, "Some work is held back, because it may have been done after the snapshot",
 		formatNameList("These Jobs are suspended. Delete each, or run\n  `kubectl -n NAMESPACE patch job NAME -p '{\"spec\":{\"suspend\":false}}'`", held.SuspendedJobs),
@@ -36,10 +36,11 @@ func preventReruns(ctx context.Context, restored, replaced *store.Store, encrypt
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some Jobs or pods could not be checked and may run again, such as %s\n", firstError(err))
 	}
+	return err == nil
 }
 
 // keepFinishedPods keeps pods that were unfinished in the snapshot, and have finished since, from running again.
-func keepFinishedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
+func keepFinishedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
 	kept, err := restorestate.KeepFinishedPods(ctx, restored, replaced, encryptionConfig)
 	if len(kept) > 0 {
 		_, _ = fmt.Fprint(out, "Some pods do not run again:\n", formatNameList("Unfinished in the snapshot and finished since", kept))
@@ -47,6 +48,7 @@ func keepFinishedPods(ctx context.Context, restored, replaced *store.Store, encr
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked and may run again, such as %s\n", firstError(err))
 	}
+	return err == nil
 }
 
 // formatNameList formats an indented list with a title, or nothing if there are no names.

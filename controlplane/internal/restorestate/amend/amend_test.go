@@ -1,0 +1,27 @@
+package amend
+
+import (
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/tripod-cluster/tripod/store"
+)
+
+func TestState_IsIncompleteIfAnObjectCannotBeChecked(t *testing.T) {
+	for key, want := range map[string]bool{
+		"/registry/configmaps/shop/a":   true,
+		"/registry/persistentvolumes/a": false,
+		"/registry/jobs/shop/a":         false,
+		"/registry/pods/shop/a":         false,
+	} {
+		restored, out := store.New(store.Options{}), &strings.Builder{}
+		if err := restored.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(key), Value: []byte("damaged")}}).Err; err != nil {
+			t.Fatal(err)
+		}
+		if got := State(t.Context(), restored, nil, "", out); got != want || strings.Contains(out.String(), "Warning") == want {
+			t.Errorf("%s: got %v and the output %q, want %v", key, got, out, want)
+		}
+	}
+}
