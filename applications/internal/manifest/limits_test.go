@@ -58,8 +58,8 @@ func TestParse_LimitsCoverAllFiles(t *testing.T) {
 	if _, err := p.Parse(text); err != nil {
 		t.Fatalf("first file: got %v, want no error", err)
 	}
-	if _, err := p.Parse(text); !errors.Is(err, inputlimit.ErrExceeded) {
-		t.Errorf("second file: got %v, want %v", err, inputlimit.ErrExceeded)
+	if _, err := p.Parse(text); !errors.Is(err, inputlimit.ErrExceeded) || !strings.Contains(err.Error(), "expands to more than") {
+		t.Errorf("second file: got %v, want it refused for its expansion", err)
 	}
 }
 

@@ -81,3 +81,21 @@ func TestChange_RefusalsAndDryRunsStoreNothing(t *testing.T) {
 		t.Errorf("got %v, %v, want no record", got, err)
 	}
 }
+
+func TestStatus_NamesReadyNodesThatDoNotAnswer(t *testing.T) {
+	m := newManager(t)
+	if _, err := m.change(t.Context(), setUpstream); err != nil {
+		t.Fatal(err)
+	}
+	stopped, answering := httptest.NewServer(nil), m.nodes.target
+	stopped.Close()
+	m.nodes.target = func(n *corev1.Node) hostapi.Target {
+		if n.Name == "new" {
+			return hostapi.Endpoint{Client: stopped.Client(), URL: stopped.URL}
+		}
+		return answering(n)
+	}
+	if got, err := m.status(t.Context()); err != nil || !slices.Equal(got.Unanswered, []string{"new"}) {
+		t.Errorf("got %+v, %v, want only the node new as unanswered", got, err)
+	}
+}

@@ -27,3 +27,18 @@ func TestPaths_InTheSandbox(t *testing.T) {
 		}
 	}
 }
+
+func TestOutputPaths_ChecksTheBackupDirectoryOnlyOnItsPeer(t *testing.T) {
+	cfg := peer.Config{StateDir: t.TempDir()}
+	cfg.BackupDirectory.Path = "/root/backups"
+	if err := peer.WriteIdentity(cfg.StateDir, peer.Identity{ID: "1", Name: "a", Address: "192.0.2.1"}); err != nil {
+		t.Fatal(err)
+	}
+	for owner, wantHidden := range map[string]bool{"a": true, "b": false} {
+		cfg.BackupDirectory.Peer = owner
+		err := OutputPaths(cfg, sandbox.Unit{"ProtectHome": "yes"})
+		if hidden := err != nil && strings.Contains(err.Error(), "hides /root/backups"); hidden != wantHidden {
+			t.Errorf("the directory of peer %s: got %v, want it reported as hidden: %v", owner, err, wantHidden)
+		}
+	}
+}
