@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"k8s.io/apiserver/pkg/admission"
 	encryptioncontroller "k8s.io/apiserver/pkg/server/options/encryptionconfig/controller"
 	cliflag "k8s.io/component-base/cli/flag"
 	"k8s.io/component-base/featuregate"
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 	"k8s.io/kubernetes/plugin/pkg/admission/defaulttolerationseconds"
 
+	"github.com/tripod-cluster/tripod/apiserver/internal/admissionskip"
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
 )
 
@@ -95,6 +97,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	o.Admission.GenericAdmission.EnablePlugins = slices.Concat(ownPlugins, s.EnableAdmissionPlugins)
 	o.Admission.GenericAdmission.DisablePlugins = s.DisableAdmissionPlugins
 	o.Admission.GenericAdmission.ConfigFile = files.admission
+	o.Admission.GenericAdmission.Decorators = append(o.Admission.GenericAdmission.Decorators, admission.DecoratorFunc(admissionskip.Decorate))
 
 	// Upstream's own where the operator says nothing.
 	for _, l := range []struct {

@@ -28,6 +28,7 @@ import (
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 	"k8s.io/kubernetes/pkg/controlplane/reconcilers"
 
+	"github.com/tripod-cluster/tripod/apiserver/internal/admissionskip"
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/apiserver/internal/coalesce"
 	"github.com/tripod-cluster/tripod/apiserver/internal/crdpaths"
@@ -235,6 +236,9 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 
 	crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdpaths.Validator{})
 	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredclaims.Mutator{})
+	inside(&front.Config, func(next http.Handler) http.Handler {
+		return admissionskip.Filter(next, front.Authorization.Authorizer, front.Serializer)
+	})
 
 	v, err := newVersion(kube.EffectiveVersion, s.Version)
 	if err != nil {
