@@ -78,9 +78,7 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 			return err
 		}
 	}
-	ctx, stop := cancelOnHangup(c.Context()) // A lost SSH session must not leave the namespace's restrictions loosened.
-	defer stop()
-	err = cluster.Apply(ctx, plan, stepPrinter(c))
+	err = cluster.Apply(c.Context(), plan, stepPrinter(c))
 	if err == nil {
 		r.recordInTimeline(c, f, snapshot)
 	}

@@ -226,7 +226,7 @@ var rooms = []room{
 	{pkgs: []string{"internal/timesync/joinclock"}, own: []string{"internal/auth/jointoken", "internal/diagnostics/preflight", "pki"}, why: "both join commands use it before the host has an identity"},
 	{pkgs: []string{"internal/sitebackup/restoreclaim"}, own: []string{"internal/sitebackup"}, never: kubernetesMachinery, why: "it only reads and edits PVCs"},
 	{pkgs: []string{"internal/sitebackup/sitefiles"}, own: []string{"internal/sitebackup/..."}, never: everythingOfK8s, why: "it reads a set without a cluster"},
-	{pkgs: []string{"internal/namespacerestore"}, test: []string{"store"}, own: []string{"internal/sitebackup/restoreclaim", "internal/sitebackup", "announce/pool", "backup/etcddb", "internal/sitedns"}, why: "it reads a snapshot file or another cluster, and writes only through the Kubernetes API"},
+	{pkgs: []string{"internal/namespacerestore"}, test: []string{"store"}, own: []string{"internal/auth/controllerauth", "internal/sitebackup/restoreclaim", "internal/sitebackup", "announce/pool", "backup/etcddb", "internal/sitedns"}, why: "it reads a snapshot file or another cluster, and writes only through the Kubernetes API"},
 	{pkgs: []string{"internal/power/sitepower"}, why: "both daemons run the same power-off sequence"},
 	{pkgs: []string{"internal/timesync"}, own: []string{"internal/diagnostics/health", "internal/diagnostics/preflight"}, why: "both daemons configure chrony"},
 	{pkgs: []string{"internal/testsupport/property"}, own: []string{"internal/testsupport/testseed"}, never: everythingOfK8s, why: "tests only"},

@@ -2,7 +2,6 @@ package namespacerestore
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -11,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	podsecurity "k8s.io/pod-security-admission/api"
 	"k8s.io/pod-security-admission/policy"
+
+	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 )
 
 // Admission runs the code of the API server's admission plugins on objects that are not stored.
@@ -23,8 +24,8 @@ type Admission interface {
 	CheckQuotaConstraints(quota *corev1.ResourceQuota, pod *object) error
 }
 
-// planAdmission arranges that the restrictions which the restore writes let the saved objects in. A restriction that
-// exists and stays is obeyed: the objects that it would reject are left out. The steps must be sorted.
+// planAdmission lets the saved objects skip the restrictions that the restore writes, because they may be older than those.
+// A restriction that exists and stays is obeyed: the objects that it would reject are left out. The steps must be sorted.
 func (c *Cluster) planAdmission(plan *Plan) error {
 	if err := plan.planPodSecurity(); err != nil {
 		return err
@@ -52,35 +53,35 @@ func (p *Plan) creations(kinds ...string) []*Step {
 	return slices.DeleteFunc(slices.Clone(p.Steps), func(s *Step) bool { return s.Action != Create || !slices.Contains(kinds, s.Kind) })
 }
 
-// planLimitRanges returns the pods and PVCs to create, as the LimitRanges at that time admit them. Changed LimitRanges
-// are reverted first if that lets more of them in unchanged.
+// restoresSpec reports whether this restore, or an interrupted one, gives an object its saved spec.
+func (p *planner) restoresSpec(ref Ref) bool {
+	saved, live := p.saved.objects[ref], p.live.objects[ref]
+	if saved == nil || !p.options.selects(ref) {
+		return false
+	}
+	if live != nil && !(&Step{saved: saved, live: live}).changes("spec") {
+		return isUnfinished(live)
+	}
+	return p.steps[ref] != nil && p.steps[ref].writes()
+}
+
+// resultsOfKind returns the objects of a kind as they will be after the restore.
+func (p *planner) resultsOfKind(kind string) (found []*object) {
+	for _, o := range slices.Concat(p.live.ofKind(kind), p.saved.ofKind(kind)) {
+		if result := p.result(refOf(o)); result != nil && !slices.Contains(found, result) {
+			found = append(found, result)
+		}
+	}
+	return found
+}
+
+// planLimitRanges returns the pods and PVCs to create, as the LimitRanges that stay admit them.
 func (c *Cluster) planLimitRanges(plan *Plan) (admitted map[*Step]*object, err error) {
-	current, steps := plan.planner.live.ofKind(kindLimitRange), plan.creations(kindPod, kindClaim)
-	var reverted []*object
-	for _, limits := range current {
-		reverted = append(reverted, plan.planner.result(refOf(limits)))
-	}
-	obstacles := func(limits []*object) (n int) {
-		for _, s := range steps {
-			if o, err := c.Admission.ApplyLimitRanges(limits, s.toCreate); err != nil {
-				n += len(steps)
-			} else if len(changedFields(o, s.toCreate)) > 0 {
-				n++
-			}
-		}
-		return n
-	}
-	if obstacles(reverted) < obstacles(current) {
-		current = reverted
-		for _, s := range plan.Steps {
-			if s.Kind == kindLimitRange && s.Action == Revert {
-				s.movedTo = new(phaseNamespace)
-			}
-		}
-	}
+	all := plan.planner.resultsOfKind(kindLimitRange)
+	staying := slices.DeleteFunc(slices.Clone(all), func(o *object) bool { return plan.planner.restoresSpec(refOf(o)) })
 	admitted = map[*Step]*object{}
-	for _, s := range steps {
-		o, rejection := c.Admission.ApplyLimitRanges(current, s.toCreate)
+	for _, s := range plan.creations(kindPod, kindClaim) {
+		o, rejection := c.Admission.ApplyLimitRanges(staying, s.toCreate)
 		if rejection != nil {
 			if err := s.reject(rejection.Error(), "change the LimitRange"); err != nil {
 				return nil, err
@@ -89,39 +90,30 @@ func (c *Cluster) planLimitRanges(plan *Plan) (admitted map[*Step]*object, err e
 		}
 		if admitted[s] = o; len(changedFields(o, s.toCreate)) > 0 {
 			s.warn("a LimitRange gives it default resources that it did not have: check that they are enough")
+			s.toCreate = o // The plugin does not add them if it is skipped.
+		}
+		if len(staying) < len(all) {
+			s.skips = append(s.skips, admissionskip.LimitRanger)
 		}
 	}
 	return admitted, nil
 }
 
-// planPodSecurity lowers the Namespace's level while pods are created that were admitted before it was set. The level of
-// a Namespace that was not deleted is never lowered below both its current and its saved value, because it has users.
+// planPodSecurity lets pods skip a level that the restore sets, because they were admitted before it. In a Namespace that
+// the restore does not create, they must satisfy its saved or its current level.
 func (p *Plan) planPodSecurity() error {
 	ref := Ref{kindNamespace, p.Namespace}
-	namespace, step := p.planner.result(ref), p.step(ref)
+	namespace, live := p.planner.result(ref), p.planner.live.objects[ref]
 	if namespace == nil {
 		return nil
 	}
 	labels := namespace.GetLabels()
-	var alternatives []map[string]string
-	isNewStep := step == nil && isUnfinished(namespace) && !p.planner.namespaceSurvived() && p.planner.options.selects(ref)
-	if isNewStep { // An interrupted restore has set the level.
-		step = &Step{Ref: ref, Action: Revert, saved: p.planner.saved.objects[ref], live: namespace}
-	}
-	switch {
-	case step == nil:
-	case step.Action == Revert && !isNewStep:
-		alternatives = append(alternatives, withEnforceLabels(labels, step.live.GetLabels()))
-	case step.writes():
-		for _, level := range []podsecurity.Level{podsecurity.LevelBaseline, podsecurity.LevelPrivileged} {
-			alternatives = append(alternatives, withEnforceLabels(labels, map[string]string{enforceLabel: string(level)}))
-		}
-	}
+	isWritten := p.writesNamespace()
+	isCreated := live == nil || !isWritten && isUnfinished(live) && !p.planner.namespaceSurvived() && p.planner.options.selects(ref)
 	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
 	if err != nil {
 		return fmt.Errorf("load the Pod Security checks: %w", err)
 	}
-	needed := -1
 	for _, s := range p.creations(kindPod) {
 		pod := &corev1.Pod{}
 		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(s.toCreate.Object, pod); err != nil {
@@ -134,46 +126,24 @@ func (p *Plan) planPodSecurity() error {
 			})
 			return policy.AggregateCheckResults(evaluator.EvaluatePod(levels.Enforce, &pod.ObjectMeta, &pod.Spec)).Allowed
 		}
-		if admits(labels) {
-			s.needsNamespaceWrite = len(alternatives) > 0 && labels[enforceLabel] != "" && !isNewStep
-			continue
-		}
-		i := slices.IndexFunc(alternatives, admits)
-		if i < 0 {
+		switch {
+		case admits(labels):
+			s.needsNamespaceWrite = isWritten && labels[enforceLabel] != ""
+		case isCreated, admits(live.GetLabels()):
+			s.skips = append(s.skips, admissionskip.PodSecurity)
+			s.warn("it violates the namespace's Pod Security level %s, which is enforced for all other pods", labels[enforceLabel])
+		default:
 			s.cancel("it violates the namespace's Pod Security level %s: lower that level, and restore the pod with --include", labels[enforceLabel])
-			continue
-		}
-		needed, s.needsNamespaceWrite = max(needed, i), true
-		s.warn("it violates the namespace's Pod Security level %s, which is enforced once it has been created", labels[enforceLabel])
-	}
-	if needed >= 0 {
-		lowered := step.saved.DeepCopy()
-		lowered.SetLabels(alternatives[needed])
-		step.interim = []interimWrite{{phaseBeforePods, lowered}, {phaseLimits, step.saved}}
-		if isNewStep {
-			p.Steps = append(p.Steps, step)
-		}
-		for _, s := range p.creations(kindRoleBinding) { // Their subjects could create privileged pods while the level is lower.
-			s.movedTo = new(max(s.phase(), phaseWebhooks))
 		}
 	}
 	return nil
 }
 
+func (p *Plan) writesNamespace() bool {
+	return slices.ContainsFunc(p.Steps, func(s *Step) bool { return s.Kind == kindNamespace && s.writes() })
+}
+
 // awaitsPodSecurityLevel reports whether admission has rejected a pod because its cache lacks the Namespace's new labels.
 func (s *Step) awaitsPodSecurityLevel(err error) bool {
 	return s.needsNamespaceWrite && err != nil && strings.Contains(err.Error(), "violates PodSecurity")
-}
-
-// withEnforceLabels returns a copy of labels with the enforced Pod Security level and version of from.
-func withEnforceLabels(labels, from map[string]string) map[string]string {
-	result := map[string]string{}
-	maps.Copy(result, labels)
-	maps.DeleteFunc(result, func(key, _ string) bool { return strings.HasPrefix(key, enforceLabel) })
-	for key, value := range from {
-		if strings.HasPrefix(key, enforceLabel) {
-			result[key] = value
-		}
-	}
-	return result
 }

@@ -15,12 +15,13 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/util/retry"
 
+	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
 )
 
 const fieldManager = "controld-restore"
 
-// cleanupTimeout bounds the requests that put restrictions back, which an interrupt does not end.
+// cleanupTimeout bounds the requests that end the exemptions from webhooks, which an interrupt does not end.
 const cleanupTimeout = time.Minute
 
 // metadataBackoff lasts five seconds. Controllers update a new workload often, and each update is a conflict.
@@ -33,9 +34,6 @@ func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Ste
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		if err != nil && plan.planner != nil { // An import could not raise its quotas again.
-			err = errors.Join(err, c.endInterimStates(ctx, plan))
-		}
 		for _, exemption := range plan.exemptions {
 			err = errors.Join(err, c.endExemption(ctx, plan, exemption))
 		}
@@ -49,12 +47,7 @@ func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Ste
 	if err := c.restoreRecords(ctx, plan); err != nil { // They come last, so that the start refuses a partial restore.
 		return fmt.Errorf("restore the held objects of namespace %s: %w: run the command again", plan.Namespace, err)
 	}
-	written := slices.Clone(plan.unfinished)
-	for _, step := range plan.Steps {
-		if step.Done {
-			written = append(written, step.saved)
-		}
-	}
+	written := plan.written()
 	if plan.restoresStatus {
 		err := inParallel(ctx, c, "restoring the status", written, func(ctx context.Context, saved *object) error {
 			if err := retry.OnError(metadataBackoff, isTemporary, func() error { return c.restoreStatus(ctx, saved) }); err != nil {
@@ -66,57 +59,53 @@ func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Ste
 			return err
 		}
 	}
-	return inParallel(ctx, c, "restoring owners and field managers", written, func(ctx context.Context, saved *object) error {
-		if err := retry.OnError(metadataBackoff, isTemporary, func() error { return c.restoreMetadata(ctx, saved) }); err != nil {
-			return fmt.Errorf("restore the owners and field managers of %q: %w: run the command again", refOf(saved), err)
-		}
-		return nil
-	})
+	return c.restoreAllMetadata(ctx, plan, written, progress)
 }
 
 func (c *Cluster) applyPhases(ctx context.Context, plan *Plan, progress Progress) error {
-	report := func(step *Step, retrying bool) {
-		switch {
-		case step.parent == nil, retrying:
-			progress(step, retrying)
-		case !step.Done:
-			step.parent.Done, step.parent.Error = false, step.Error
-			progress(step.parent, false)
-		}
-	}
 	failed := 0
 	var postponed []*Step
 	for current := range phaseNone {
 		steps := slices.DeleteFunc(slices.Clone(plan.Steps), func(s *Step) bool { return s.phase() != current })
-		for _, s := range plan.interimSteps(current) {
-			steps, s.parent.interimHasBegun = append(steps, s), true
-		}
 		if current == phaseAfterWorkloads {
 			steps = slices.Concat(postponed, steps)
 		}
-		left, err := c.applyPhase(ctx, steps, current == phaseConfiguration || current == phaseLimits, report)
+		left, err := c.applyPhase(ctx, steps, current == phaseConfiguration || current == phasePolicies, progress)
 		if err != nil {
 			return fmt.Errorf("the restore was interrupted: run the command again to complete it: %w", err)
 		}
 		postponed = append(postponed, left...)
 		failures := len(slices.DeleteFunc(slices.Clone(steps), func(s *Step) bool { return s.Done })) - len(left)
-		if failures > 0 && (current <= phaseData || current == phaseLimits) {
+		if failures > 0 && (current <= phaseData || current == phasePolicies) {
 			return errors.New("no workload was restored, because objects that workloads depend on failed: fix the cause or use --exclude, and run the command again")
 		}
 		failed += failures
-		if slices.ContainsFunc(plan.Steps, func(s *Step) bool { return s.writes() && s.phase() > current }) {
-			if err := c.awaitQuotas(ctx, steps); err != nil {
-				return err
-			}
-		}
-		if current == phaseWebhooks {
-			if err := c.awaitWebhooks(ctx, plan); err != nil {
-				return fmt.Errorf("the restore was interrupted: run the command again to complete it: %w", err)
-			}
+		if err := c.completePhase(ctx, plan, current, progress); err != nil {
+			return err
 		}
 	}
 	if failed > 0 {
 		return fmt.Errorf("%d of the objects could not be restored: fix the cause or use --exclude, and run the command again", failed)
+	}
+	return nil
+}
+
+// completePhase checks or awaits what the later phases rely on.
+func (c *Cluster) completePhase(ctx context.Context, plan *Plan, current phase, progress Progress) error {
+	switch current {
+	case phaseNamespace:
+		if err := c.checkInRestoredNamespace(ctx, plan, progress); err != nil {
+			return err
+		}
+		return c.awaitRootCA(ctx, plan)
+	case phaseLimits:
+		return c.awaitQuotas(ctx, plan)
+	case phasePods:
+		return c.awaitQuotaUsage(ctx, plan)
+	case phaseWebhooks:
+		if err := c.awaitWebhooks(ctx, plan); err != nil {
+			return fmt.Errorf("the restore was interrupted: run the command again to complete it: %w", err)
+		}
 	}
 	return nil
 }
@@ -178,8 +167,8 @@ func isConcurrentWrite(err error) bool {
 
 func isTemporary(err error) bool {
 	var transport *url.Error
-	// A reverted ResourceQuota takes effect when its controller has updated the status.
-	isQuotaError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), "quota")
+	// The status of a ResourceQuota lags behind its limits, and behind deletions.
+	isQuotaError := apierrors.IsForbidden(err) && (quotaRejection.MatchString(err.Error()) || strings.Contains(err.Error(), "insufficient quota"))
 	// Admission reads the labels of a Namespace from a cache, which lags behind the start of an import.
 	isHoldError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), holdPolicyName)
 	// An admission policy reads its parameters from a cache too.
@@ -197,6 +186,8 @@ func (s *Step) describe(err error) string {
 	switch {
 	case err == nil:
 		return ""
+	case s.Kind == kindSecret && isPolicyDenial(err):
+		return policyName.FindString(err.Error()) + " rejects it"
 	case s.Kind == kindSecret && apierrors.IsInvalid(err):
 		return fmt.Sprintf("the fields %q are invalid or immutable", invalidFields(err))
 	}
@@ -229,8 +220,16 @@ func (c *Cluster) writeWithWarnings(ctx context.Context, step *Step, dryRun ...s
 
 // write executes one step. It reads the object first, so it can be repeated after a request with an unknown outcome.
 func (c *Cluster) write(ctx context.Context, step *Step, dryRun ...string) error {
+	ctx = admissionskip.With(ctx, step.skips...)
 	for {
+		if step.skipsQuotas || len(dryRun) > 0 { // The plan has its own account of the quotas.
+			ctx = admissionskip.With(ctx, admissionskip.ResourceQuota)
+		}
 		err := c.createOrUpdate(ctx, step, dryRun)
+		if !step.skipsQuotas && step.isRejectedByRestoredQuota(err) {
+			step.skipsQuotas = true
+			continue
+		}
 		// In a dry run, the ports that an earlier step releases for a new Service are still taken.
 		if step.Kind != kindService || len(dryRun) > 0 && step.Action == Create || !step.giveUpRejectedAddresses(err) {
 			return err
@@ -266,7 +265,7 @@ func (c *Cluster) createOrUpdate(ctx context.Context, step *Step, dryRun []strin
 		return errChangedMeanwhile
 	case len(changedFields(update, live)) == 0:
 		return nil
-	case step.isInterimState(live):
+	case step.Action == Create && step.Kind == kindService && isUnfinished(live) && isIncompleteService(step.saved, live):
 	case step.Action == Create && isUnfinished(live):
 		return nil
 	case step.Action == Create && step.Ref != (Ref{kindAccount, "default"}): // A controller creates that one with the namespace.
@@ -274,7 +273,7 @@ func (c *Cluster) createOrUpdate(ctx context.Context, step *Step, dryRun []strin
 	case step.Action == Revert && (live.GetUID() != step.live.GetUID() || len(changedFields(step.live, live)) > 0):
 		return errChangedMeanwhile
 	}
-	result, err := client.Update(ctx, update, metav1.UpdateOptions{FieldManager: fieldManager, DryRun: dryRun})
+	result, err := client.Update(keepingSize(ctx, update), update, metav1.UpdateOptions{FieldManager: fieldManager, DryRun: dryRun})
 	if err != nil {
 		return err
 	}

@@ -105,7 +105,7 @@ func TestPreflight_SuggestsNoDeletionThatLosesVolumes(t *testing.T) {
 		}
 		mapper.Add(saved.GroupVersionKind(), scope)
 		step := &Step{Ref: refOf(saved), Action: Revert, saved: saved, live: live}
-		must(t, (&Cluster{Client: api, Mapper: mapper}).dryRun(t.Context(), &Plan{Steps: []*Step{step}}, Revert))
+		must(t, (&Cluster{Client: api, Mapper: mapper}).dryRun(t.Context(), &Plan{Steps: []*Step{step}}, (*Step).writes))
 		if step.Action != Keep || strings.Contains(step.Warning, "delete it and") != wantDeletion {
 			t.Errorf("%s: got %s with warning %q, want keep, and the advice to delete it: %t", step.Ref, step.Action, step.Warning, wantDeletion)
 		}

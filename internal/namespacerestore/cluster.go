@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/restmapper"
 
+	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
 )
 
@@ -43,6 +44,7 @@ func Connect(config *rest.Config) (*Cluster, error) {
 func connect(config *rest.Config, advice string) (*Cluster, error) {
 	config = rest.CopyConfig(config)
 	config.QPS, config.Burst, config.Timeout, config.WarningHandlerWithContext = 200, 200, time.Minute, apiwarnings.Handler{}
+	config.Wrap(admissionskip.WrapTransport)
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("create the API client: %w", err)

@@ -137,10 +137,6 @@ func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Pro
 		case s.Action == Update:
 			plan.Steps = append(plan.Steps, s)
 			continue
-		case s.Kind == kindQuota && s.writes() && isUnfinished(s.live): // An interrupted run may have postponed some of its limits.
-			s.Action, s.movedTo = Update, new(phaseFinalLimits)
-			plan.Steps = append(plan.Steps, s)
-			continue
 		case isUnfinished(s.live):
 			plan.unfinished = append(plan.unfinished, s.saved)
 		}
@@ -148,7 +144,9 @@ func (c *Cluster) createMissing(ctx context.Context, steps []*Step, progress Pro
 			s.omit(noteExists)
 		}
 	}
-	c.postponeCountLimits(plan)
+	for _, s := range plan.creations(kindLimitRange) { // It follows the PVCs, which may be older than it is.
+		s.movedTo = new(phasePolicies)
+	}
 	slices.SortStableFunc(plan.Steps, compareSteps)
 	if err = c.Apply(ctx, plan, progress); err != nil && ctx.Err() != nil {
 		return errors.New("the command was interrupted")

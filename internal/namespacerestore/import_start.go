@@ -38,9 +38,11 @@ func startStageOf(o *object) startStage {
 		return stageLast
 	case kind == kindAPIService, group == "admissionregistration.k8s.io":
 		return stageExtensions
+	case kind == kindQuota: // It must be in effect before an operator of any namespace creates pods.
+		return stageResources
 	case !isKubernetesGroup(group), kind == kindJob, kind == kindService && (isLoadBalancer(o) || field(o, "spec", "externalIPs") != nil):
 		return stageResources
-	case ruleFor(o).phase == phaseWorkloads, kind == kindQuota, kind == kindAutoscaler, kind == kindIngress:
+	case ruleFor(o).phase == phaseWorkloads, kind == kindAutoscaler, kind == kindIngress:
 		return stageWorkloads
 	}
 	return notHeld
@@ -145,6 +147,13 @@ func (c *Cluster) addToStart(ctx context.Context, plan *StartPlan, namespace *ob
 			stage = stageProviders
 		}
 		seen[id], steps, plan.stages[stage] = s.Ref, append(steps, s), append(plan.stages[stage], s)
+	}
+	quotas, err := c.heldQuotas(ctx, name, steps)
+	if err != nil {
+		return err
+	}
+	for _, s := range steps {
+		s.restoredQuotas = quotas
 	}
 	copied, err := c.readRecords(ctx, namespace, recordCopied)
 	for _, o := range slices.AppendSeq(slices.Collect(maps.Values(held)), maps.Values(copied)) {

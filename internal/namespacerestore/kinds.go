@@ -77,7 +77,7 @@ func ruleFor(o *object) kindRule {
 		// A service mesh validates its policies with a webhook that may be among the workloads, so they cannot be in phaseData.
 		return restoreIn(phaseConfiguration, checkNetworkPolicy)
 	case kind == "Policy.kyverno.io", strings.HasSuffix(kind, ".policies.kyverno.io"), strings.HasSuffix(kind, ".policies.kubewarden.io"):
-		return restoreIn(phaseLimits, checkCustomResource) // They are admission policies.
+		return restoreIn(phasePolicies, checkCustomResource)
 	}
 	return restoreIn(phaseAfterWorkloads, checkCustomResource)
 }

@@ -141,7 +141,7 @@ func (s *State) isGenerated(ref Ref, o *object) bool {
 		service := s.objects[Ref{kindService, ref.Name}]
 		return isAPIService || isLeaderLock(o) || service != nil && field(service, "spec", "selector") != nil
 	case kindConfigMap:
-		return isLeaderLock(o) || ref.Name == "kube-root-ca.crt" || s.namespace == metav1.NamespaceSystem && ref.Name == "controld-clock"
+		return isLeaderLock(o) || ref.Name == rootCAName || s.namespace == metav1.NamespaceSystem && ref.Name == "controld-clock"
 	case kindSecret: // Join tokens and application records have their own commands.
 		return s.namespace == metav1.NamespaceSystem &&
 			slices.Contains([]string{string(corev1.SecretTypeBootstrapToken), "tripod.dev/application"}, text(o, "type"))

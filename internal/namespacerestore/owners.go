@@ -2,13 +2,18 @@ package namespacerestore
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/util/retry"
+
+	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 )
 
 // isUnfinished reports whether a restore has written the object, and restoreMetadata has not followed yet.
@@ -16,9 +21,50 @@ func isUnfinished(live *object) bool {
 	return slices.ContainsFunc(live.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Manager == fieldManager })
 }
 
+// restoreAllMetadata runs restoreMetadata for the objects. A restore warns of each update that admission rejects, and goes
+// on, because repeating the command would not help.
+func (c *Cluster) restoreAllMetadata(ctx context.Context, plan *Plan, written []*object, progress Progress) error {
+	var mu sync.Mutex
+	return inParallel(ctx, c, "restoring owners and field managers", written, func(ctx context.Context, saved *object) error {
+		err := retry.OnError(metadataBackoff, isTemporary, func() error { return c.restoreMetadata(ctx, saved) })
+		if err == nil {
+			return nil
+		}
+		if !plan.isChecked || !isDenial(err) {
+			return fmt.Errorf("restore the owners and field managers of %q: %w: run the command again", refOf(saved), err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if s := plan.warnOfRejectedMetadata(saved, err); s.Done {
+			progress(s, false)
+		}
+		return nil
+	})
+}
+
+// checkUnfinishedMetadata predicts restoreAllMetadata for the objects that an interrupted restore has written.
+func (c *Cluster) checkUnfinishedMetadata(ctx context.Context, plan *Plan) error {
+	var mu sync.Mutex
+	return inParallel(ctx, c, "checking the plan", plan.unfinished, func(ctx context.Context, saved *object) error {
+		err := retry.OnError(retry.DefaultRetry, isConcurrentWrite, func() error { return c.restoreMetadata(ctx, saved, metav1.DryRunAll) })
+		if isDenial(err) {
+			mu.Lock()
+			defer mu.Unlock()
+			plan.warnOfRejectedMetadata(saved, err)
+		}
+		return ctx.Err()
+	})
+}
+
+func (p *Plan) warnOfRejectedMetadata(saved *object, err error) *Step {
+	s := p.stepForMessage(refOf(saved))
+	s.warn("it does not get its owners and field managers back until you fix this and run the restore again: %s", s.describe(err))
+	return s
+}
+
 // restoreMetadata gives a restored object its field managers and, if it was created again, its owners. This is the last
 // step, because dependents are created before their owners: an operator must find its Secrets and PVCs when it starts.
-func (c *Cluster) restoreMetadata(ctx context.Context, saved *object) error {
+func (c *Cluster) restoreMetadata(ctx context.Context, saved *object, dryRun ...string) error {
 	client, err := c.resource(saved.GroupVersionKind(), saved.GetNamespace())
 	if err != nil {
 		return err
@@ -39,9 +85,18 @@ func (c *Cluster) restoreMetadata(ctx context.Context, saved *object) error {
 	patch, err := metadataPatch(saved, live, owners)
 	if err == nil {
 		// Another manager's name keeps the new owner references from marking the object as unfinished.
-		_, err = client.Patch(ctx, saved.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager + "-owners"})
+		options := metav1.PatchOptions{FieldManager: fieldManager + "-owners", DryRun: dryRun}
+		_, err = client.Patch(keepingSize(ctx, saved), saved.GetName(), types.MergePatchType, patch, options)
 	}
 	return err
+}
+
+// keepingSize is for the update of an object. LimitRanger would check the size of a PVC again, which no restore changes.
+func keepingSize(ctx context.Context, o *object) context.Context {
+	if refOf(o).Kind != kindClaim {
+		return ctx
+	}
+	return admissionskip.With(ctx, admissionskip.LimitRanger)
 }
 
 // currentOwners returns the saved owner references with the current UIDs. It leaves out owners that are missing or being
@@ -90,12 +145,7 @@ func (p *Plan) noteChangedOwners() {
 		if live == nil || isUnfinished(live) || !p.planner.options.selects(ref) || slices.Equal(ownerRefs(saved), ownerRefs(live)) {
 			continue
 		}
-		s := p.planner.steps[ref]
-		if s == nil {
-			s = &Step{Ref: ref, Action: Keep, saved: saved, live: live}
-			p.Steps = append(p.Steps, s)
-		}
-		s.note("its owners have changed since the snapshot, and are not reverted")
+		p.stepForMessage(ref).note("its owners have changed since the snapshot, and are not reverted")
 	}
 }
 

@@ -7,25 +7,25 @@ type phase int
 
 const (
 	phaseNamespace phase = iota
+	// phaseLimits has the quotas and LimitRanges. They come first, so that a restore that is killed leaves nothing unlimited.
+	phaseLimits
 	// phaseAccounts precedes the Secrets, because the token of a missing ServiceAccount is deleted.
 	phaseAccounts
 	// phaseData must succeed before workloads start. They would otherwise create empty volumes and new passwords, or run
 	// without isolation.
 	phaseData
 	phaseConfiguration
-	// phaseBeforePods lowers the Pod Security level for saved pods that were admitted before it was set.
-	phaseBeforePods
-	// phasePods has the pods without a controller. They precede the limits, which could reject or change them.
+	// phasePods has the pods without a controller. They precede the policies, which could reject or change them.
 	phasePods
-	// phaseLimits has what restricts the objects that controllers create. It must be in effect before workloads start.
-	phaseLimits
+	// phasePolicies has the namespace's admission policies and their parameters. They must be in effect before workloads start.
+	phasePolicies
 	// phaseWebhooks has the workloads that serve a webhook which the other workloads have to pass.
 	phaseWebhooks
 	phaseWorkloads
 	// phaseAfterWorkloads has Ingresses and custom resources, whose webhooks often run in their own namespace.
 	phaseAfterWorkloads
-	// phaseFinalLimits has the limits that would have rejected a saved object of the phases since phaseLimits.
-	phaseFinalLimits
+	// phaseFinalPolicies has the parameters of policies that do not restrict what controllers create.
+	phaseFinalPolicies
 	phaseNone
 )
 
@@ -61,14 +61,10 @@ func compareSteps(a, b *Step) int {
 	return cmp.Or(cmp.Compare(a.phase(), b.phase()), cmp.Compare(a.allocation, b.allocation), cmp.Compare(a.quotaRank(), b.quotaRank()))
 }
 
-// quotaRank puts ReplicaSets and Jobs first, because those of Deployments and CronJobs could use up their quota. It puts
-// quotas last.
+// quotaRank puts ReplicaSets and Jobs first, because those of Deployments and CronJobs could use up their quota.
 func (s *Step) quotaRank() int {
-	switch {
-	case s.writes() && (s.Kind == kindReplicaSet || s.Kind == kindJob):
+	if s.writes() && (s.Kind == kindReplicaSet || s.Kind == kindJob) {
 		return -1
-	case s.writes() && s.Kind == kindQuota:
-		return 1
 	}
 	return 0
 }

@@ -22,6 +22,8 @@ type Plan struct {
 	// planner has the states from which NewPlan made the plan.
 	planner    *planner
 	exemptions []*webhookExemption
+	// isChecked is set by Preflight.
+	isChecked bool
 }
 
 // Warnings returns the number of steps with a warning.
@@ -34,6 +36,27 @@ func (p *Plan) count(matches func(*Step) bool) (n int) {
 		}
 	}
 	return n
+}
+
+// stepForMessage returns the step of a saved object. It adds one that keeps the object if that has not changed.
+func (p *Plan) stepForMessage(ref Ref) *Step {
+	s := p.planner.steps[ref]
+	if s == nil {
+		s = &Step{Ref: ref, Action: Keep, saved: p.planner.saved.objects[ref], live: p.planner.live.objects[ref]}
+		p.Steps, p.planner.steps[ref] = append(p.Steps, s), s
+	}
+	return s
+}
+
+// written returns the saved objects that this restore or an interrupted one has written so far.
+func (p *Plan) written() []*object {
+	written := slices.Clone(p.unfinished)
+	for _, step := range p.Steps {
+		if step.Done {
+			written = append(written, step.saved)
+		}
+	}
+	return written
 }
 
 // Options select what a restore writes.
@@ -160,7 +183,8 @@ func (s *Step) planReversion(live *State, options Options) {
 	update := forUpdate(s.saved, s.live)
 	fields, kept := changedFields(update, s.live), changedFields(saved, update)
 	switch {
-	case options.OnlyDeleted && !mayBeInterimState(s.live):
+	// An interrupted restore may have written only the first part of a Service.
+	case options.OnlyDeleted && (s.Kind != kindService || !isUnfinished(s.live)):
 		s.Note = "it has changed, and only deleted objects are restored"
 	case s.Kind == kindPod, s.Kind == kindJob:
 		s.Note = "existing pods and Jobs are not changed"

@@ -145,7 +145,7 @@ func TestNewPlan_PutsAQuotaBeforeWorkloadsAndSkipsUnlistableKinds(t *testing.T) 
 	for _, step := range plan.Steps {
 		got = append(got, string(step.Action)+" "+step.Name)
 	}
-	if want := []string{"create data", "revert q", "create db", "skip w"}; !slices.Equal(got, want) {
+	if want := []string{"revert q", "create data", "create db", "skip w"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -30,6 +30,13 @@ func (c *Cluster) planPolicyParameters(ctx context.Context, plan *Plan) error {
 			}
 		}
 	}
+	if slices.ContainsFunc(plan.Steps, func(s *Step) bool { return s.phase() == phasePolicies }) {
+		for _, s := range plan.creations(kindRoleBinding) { // Their subjects must not get in before the policies.
+			if s.movedTo == nil {
+				s.movedTo = new(phaseWebhooks)
+			}
+		}
+	}
 	return nil
 }
 
@@ -56,13 +63,13 @@ func parameterPhase(s *Step, policy, binding *object) phase {
 	})
 	switch {
 	case text(binding, "spec", "paramRef", "parameterNotFoundAction") != "Allow":
-		return min(result, phaseAccounts)
+		return min(result, phaseLimits)
 	case result <= phaseData: // Workloads depend on it.
 		return result
 	case restrictsGenerated:
-		return phaseLimits
+		return phasePolicies
 	case s.movedTo == nil && s.Action == Create:
-		return phaseFinalLimits
+		return phaseFinalPolicies
 	}
 	return result
 }

@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 )
 
 // Action is what a restore does with an object.
@@ -46,11 +48,11 @@ type Step struct {
 	allocation  allocation
 	// movedTo, if set, replaces the phase of the object's kind.
 	movedTo *phase
-	interim []interimWrite
-	// interimHasBegun is set once one of these writes may have been sent.
-	interimHasBegun bool
-	// parent is set in the step for one of these interim writes.
-	parent *Step
+	// skips has the admission plugins whose decision the plan has made.
+	skips []admissionskip.Plugin
+	// restoredQuotas names the quotas that must not keep the object out. skipsQuotas is set once one of them has rejected it.
+	restoredQuotas []string
+	skipsQuotas    bool
 	// rejection is the clause of Warning about a failed dry run, and changesByAPI the clause of Note about the last write.
 	rejection, changesByAPI string
 	// needsNamespaceWrite is set for a pod that Pod Security admits once the Namespace has been written.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -15,22 +16,32 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/util/retry"
+
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 )
 
-// exemptionName names the match condition by which a webhook skips its own namespace during a restore.
-const exemptionName = "tripod.dev/restore"
+const (
+	// ExemptionName names the match condition by which a webhook skips its own namespace during a restore.
+	ExemptionName = "tripod.dev/restore"
+	// ExemptionLifetime is how long that condition may stay unchanged. The leader then removes it, because its restore has died.
+	ExemptionLifetime = 20 * time.Second
+	exemptionRenewal  = ExemptionLifetime / 4
+)
 
-// exemptionExpression is false for the namespace's objects, its Services' IPAddresses and its PVCs' PersistentVolumes.
-const exemptionExpression = `!(has(request.namespace) && request.namespace == %[1]q) && !(object != null && (` +
+// exemptionExpression is false if a controller, a node or a cluster administrator writes the namespace's objects, and for
+// its Services' IPAddresses and its PVCs' PersistentVolumes. The comment changes with each renewal.
+const exemptionExpression = `!(has(request.namespace) && request.namespace == %[1]q && (` +
+	`request.userInfo.groups.exists(g, g in ["` + controllerauth.Group + `", "system:nodes"]) || ` +
+	`authorizer.group("*").resource("*").check("*").allowed())) && !(object != null && (` +
 	`request.resource.resource == "ipaddresses" && object.?spec.?parentRef.?namespace.orValue("") == %[1]q || ` +
-	`request.resource.resource == "persistentvolumes" && object.?spec.?claimRef.?namespace.orValue("") == %[1]q))`
+	`request.resource.resource == "persistentvolumes" && object.?spec.?claimRef.?namespace.orValue("") == %[1]q)) // renewed at %[2]s`
 
 // A webhookExemption covers the webhooks of one configuration that would keep their own pods from being restored.
 type webhookExemption struct {
-	step *Step
-	// webhooks and services are empty if only the condition of an interrupted restore has to be removed.
+	step               *Step
 	webhooks, services []string
-	isEnded            bool
+	// stopRenewal is nil unless the match condition may exist.
+	stopRenewal func()
 }
 
 func (c *Cluster) listAdmissionObjects(ctx context.Context, kind string) (found []*object, err error) {
@@ -74,9 +85,6 @@ func (c *Cluster) planExemption(ctx context.Context, plan *Plan, configuration *
 		if text(webhook, "clientConfig", "service", "namespace") != plan.Namespace {
 			continue
 		}
-		if slices.ContainsFunc(items(webhook, "matchConditions"), isExemption) {
-			exemption.step.note("it gets requests from this namespace again, which an interrupted restore had exempted")
-		}
 		service := text(webhook, "clientConfig", "service", "name")
 		servers := plan.planner.workloadsBehind(service)
 		if len(servers) == 0 || !plan.planner.isInterceptedBy(webhook) || !slices.ContainsFunc(plan.Steps, (*Step).writes) {
@@ -90,7 +98,7 @@ func (c *Cluster) planExemption(ctx context.Context, plan *Plan, configuration *
 			continue
 		}
 		exemption.webhooks, exemption.services = append(exemption.webhooks, text(webhook, "name")), append(exemption.services, service)
-		exemption.step.note("its webhook %s is down, and skips this namespace until its pods have been restored", text(webhook, "name"))
+		exemption.step.note("its webhook %s is down, and skips the writes of the restore and the controllers in this namespace until its pods have been restored", text(webhook, "name"))
 		for _, ref := range servers {
 			if s := plan.planner.steps[ref]; s != nil && s.phase() == phaseWorkloads {
 				s.movedTo = new(phaseWebhooks)
@@ -103,7 +111,7 @@ func (c *Cluster) planExemption(ctx context.Context, plan *Plan, configuration *
 	return nil
 }
 
-func isExemption(condition map[string]any) bool { return condition["name"] == exemptionName }
+func isExemption(condition map[string]any) bool { return condition["name"] == ExemptionName }
 
 // workloadsBehind returns the saved workloads whose pods a Service selects after the restore.
 func (p *planner) workloadsBehind(name string) (found []Ref) {
@@ -151,7 +159,8 @@ func (c *Cluster) exemptFrom(ctx context.Context, namespace string, configuratio
 	if err != nil {
 		return err
 	}
-	exemption := map[string]any{"name": exemptionName, "expression": fmt.Sprintf(exemptionExpression, namespace)}
+	expression := fmt.Sprintf(exemptionExpression, namespace, time.Now().UTC().Format(time.RFC3339))
+	exemption := map[string]any{"name": ExemptionName, "expression": expression}
 	return retry.OnError(metadataBackoff, isTemporary, func() error {
 		live, err := client.Get(ctx, configuration.GetName(), metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
@@ -181,11 +190,30 @@ func (c *Cluster) exemptFrom(ctx context.Context, namespace string, configuratio
 
 func (c *Cluster) beginExemptions(ctx context.Context, plan *Plan) error {
 	for _, e := range plan.exemptions {
+		renewalCtx, cancel := context.WithCancel(ctx)
+		var renewal sync.WaitGroup
+		e.stopRenewal = func() {
+			cancel()
+			renewal.Wait()
+		}
 		if err := c.exemptFrom(ctx, plan.Namespace, e.step.live, e.webhooks); err != nil {
 			return fmt.Errorf("exempt the namespace from %q: %w", e.step.Ref, err)
 		}
+		renewal.Go(func() { c.renewExemption(renewalCtx, plan.Namespace, e) })
 	}
 	return nil
+}
+
+func (c *Cluster) renewExemption(ctx context.Context, namespace string, e *webhookExemption) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(exemptionRenewal):
+		}
+		// The next renewal also adds the condition again if it has expired. The steps report what the webhook blocks meanwhile.
+		_ = c.exemptFrom(ctx, namespace, e.step.live, e.webhooks)
+	}
 }
 
 // awaitWebhooks ends each exemption once its webhooks serve. If they do not, they may need the other workloads, which
@@ -213,12 +241,13 @@ func (c *Cluster) awaitWebhooks(ctx context.Context, plan *Plan) error {
 }
 
 func (c *Cluster) endExemption(ctx context.Context, plan *Plan, e *webhookExemption) error {
-	if e.isEnded {
+	if e.stopRenewal == nil {
 		return nil
 	}
+	e.stopRenewal()
 	if err := c.exemptFrom(ctx, plan.Namespace, e.step.live, nil); err != nil {
-		return fmt.Errorf("%q still skips this namespace: %w: run the command again, or remove its match condition %s", e.step.Ref, err, exemptionName)
+		return fmt.Errorf("end the exemption from %q, which now expires by itself: %w", e.step.Ref, err)
 	}
-	e.isEnded = true
+	e.stopRenewal = nil
 	return nil
 }

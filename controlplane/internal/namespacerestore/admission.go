@@ -4,12 +4,15 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+	resourcev1 "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utilerrors "k8s.io/apimachinery/pkg/util/errors"
 	quota "k8s.io/apiserver/pkg/quota/v1"
 	"k8s.io/apiserver/pkg/quota/v1/generic"
+	"k8s.io/dynamic-resource-allocation/deviceclass/extendedresourcecache"
+	"k8s.io/klog/v2"
 	"k8s.io/kubernetes/pkg/api/legacyscheme"
 	api "k8s.io/kubernetes/pkg/apis/core"
 	_ "k8s.io/kubernetes/pkg/apis/core/install" // It registers the conversions to the types that the plugins take.
@@ -96,6 +99,10 @@ func evaluatorFor(resource schema.GroupResource, o *unstructured.Unstructured) (
 		evaluator = core.NewServiceEvaluator(nil)
 	case corev1.ResourcePersistentVolumeClaims:
 		evaluator = core.NewPersistentVolumeClaimEvaluator(nil)
+	case "resourceclaims.resource.k8s.io":
+		claim := &resourcev1.ResourceClaim{}
+		err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, claim)
+		return core.NewResourceClaimEvaluator(nil, extendedresourcecache.NewExtendedResourceCache(klog.Background()), nil, nil), claim, err
 	case corev1.ResourceConfigMaps, corev1.ResourceSecrets, corev1.ResourceReplicationControllers, corev1.ResourceQuotas:
 		return generic.NewObjectCountEvaluator(resource, nil, name), o, nil
 	default:

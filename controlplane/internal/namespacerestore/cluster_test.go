@@ -63,6 +63,7 @@ type cluster struct {
 	config    *rest.Config
 	admin     *peer.Admin
 	snapshots string
+	stateDir  string
 	client    dynamic.Interface
 	mapper    meta.RESTMapper
 	// kinds has every kind that can be stored in a namespace.
@@ -94,7 +95,7 @@ func startPeer(t *testing.T) peer.Config {
 	dir, err := os.MkdirTemp("", "peer") // t.TempDir is too long for socket paths.
 	must(t, err)
 	cfg := peer.Default()
-	cfg.ListenAddress, cfg.StateDir, cfg.SnapshotDirectory, cfg.AuditLog = "127.0.0.1", dir, filepath.Join(dir, "snapshots"), "none"
+	cfg.ListenAddress, cfg.StateDir, cfg.SnapshotDirectory, cfg.AuditLog = "127.0.0.1", dir, filepath.Join(dir, "snapshots"), filepath.Join(dir, "audit.log")
 	cfg.LoadBalancerAddresses = []string{"198.51.100.0/24", "2001:db8::/120"}
 	for _, port := range []*int{&cfg.APIPort, &cfg.EtcdPort, &cfg.PeerPort} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -128,7 +129,8 @@ func startPeer(t *testing.T) peer.Config {
 	return cfg
 }
 
-// clusterObjects has a custom kind, and a policy that rejects pods with the label risky if the ConfigMap a says so.
+// clusterObjects has a custom kind, and a policy that rejects pods with the label risky if the ConfigMap a says so. The
+// policy "ban" is configured outside the namespace, by banObjects.
 var clusterObjects = []string{`
 {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: widgets.example.com}, spec: {
   group: example.com, scope: Namespaced, names: {kind: Widget, plural: widgets},
@@ -138,14 +140,23 @@ var clusterObjects = []string{`
   matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}]},
   validations: [{reason: Forbidden, expression: "params.?data.?risky.orValue('') != 'deny' || object.metadata.?labels.?risky.orValue('') != 'r1'"}]}}`, `
 {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: risky}, spec: {
-  policyName: risky, validationActions: [Deny], paramRef: {name: a, parameterNotFoundAction: Allow}}}`,
+  policyName: risky, validationActions: [Deny], paramRef: {name: a, parameterNotFoundAction: Allow}}}`, `
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: ban}, spec: {
+  paramKind: {apiVersion: v1, kind: ConfigMap},
+  matchConstraints: {resourceRules: [{apiGroups: ["*"], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: ["*"], scope: Namespaced}]},
+  matchConditions: [{name: admin, expression: "request.userInfo.username == 'admin'"}],
+  validations: [{expression: "request.name != 'probe-' + params.data.target"}, {expression: "!(
+    request.namespace == params.data.target && request.name == 'a' && request.resource.resource in params.data.resources.split(',') &&
+    params.data.level in ['any', namespaceObject.metadata.labels[?'pod-security.kubernetes.io/enforce'].orValue('none')])"}]}}`, `
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: ban}, spec: {
+  policyName: ban, validationActions: [Deny], paramRef: {namespace: other, name: ban, parameterNotFoundAction: Allow}}}`,
 	`{apiVersion: v1, kind: Namespace, metadata: {name: other}}`,
 }
 
 func startCluster(t *testing.T) *cluster {
 	cfg := startPeer(t)
 	dir := pki.Dir(filepath.Join(cfg.StateDir, "pki"))
-	c := &cluster{snapshots: cfg.SnapshotDirectory, admin: peer.NewAdmin(filepath.Join(cfg.StateDir, "run", "admin.sock")), config: &rest.Config{
+	c := &cluster{snapshots: cfg.SnapshotDirectory, stateDir: cfg.StateDir, admin: peer.NewAdmin(filepath.Join(cfg.StateDir, "run", "admin.sock")), config: &rest.Config{
 		Host: fmt.Sprint("https://127.0.0.1:", cfg.APIPort), QPS: -1, WarningHandler: rest.NoWarnings{},
 		TLSClientConfig: rest.TLSClientConfig{CAFile: dir.CACert(), ServerName: pki.ServerName},
 	}}
@@ -244,6 +255,30 @@ func (c *cluster) awaitGone(t failer, namespace string, r ref) {
 func (c *cluster) newNamespaceName() string {
 	c.namespaces++
 	return fmt.Sprint("shop-", c.namespaces)
+}
+
+// banObjects makes the policy "ban" reject the administrator's writes of the objects named "a" of some resources, while the
+// namespace has a Pod Security level, which may be "none" or "any". It returns a function that lifts the ban.
+func (c *cluster) banObjects(t failer, namespace, level string, resources ...string) (lift func()) {
+	awaitBan := func(want bool) {
+		await(t, "the ban has changed", func() error {
+			probe := parse(t, "other", "{apiVersion: v1, kind: ConfigMap, metadata: {name: probe-"+namespace+"}}")
+			_, err := c.resource(t, "ConfigMap", "other").Create(context.Background(), probe, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+			if want && apierrors.IsInvalid(err) || !want && err == nil {
+				return nil
+			}
+			return errors.Join(errors.New("the probe got the wrong answer"), err)
+		})
+	}
+	ban := parse(t, "other", fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: ban}, data: {target: %s, level: %s, resources: '%s'}}",
+		namespace, level, strings.Join(resources, ",")))
+	must(t, c.create(t, ban))
+	t.Logf("ban %v", ban.Object["data"])
+	awaitBan(true)
+	return func() {
+		c.delete(t, "other", refOf(ban), metav1.DeletePropagationBackground)
+		awaitBan(false)
+	}
 }
 
 // contents has the objects of a namespace, and the Namespace.

@@ -1,5 +1,6 @@
 // Package namespacerestore has the parts of a namespace's restore and import that need the control plane's code: the
-// prediction of admission, and the warning about imported namespaces that have not been started.
+// prediction of admission, the expiry of exemptions from webhooks, and the warning about imported namespaces that have not
+// been started.
 package namespacerestore
 
 import (
@@ -16,9 +17,16 @@ import (
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
 
-// Feature warns of held namespaces.
+// Feature warns of held namespaces, and removes the exemptions of restores that have died.
 func Feature(connect func() (kubernetes.Interface, error)) feature.Feature {
-	return feature.Feature{Check: func(ctx context.Context, _ *peer.Status) []health.Warning {
+	expiry := feature.ReadyAtOnce("restore-exemptions", func(ctx context.Context) error {
+		client, err := connect()
+		if err != nil {
+			return err
+		}
+		return expireExemptions(ctx, client)
+	})
+	return feature.Feature{LeaderTasks: []feature.LeaderTask{expiry}, Check: func(ctx context.Context, _ *peer.Status) []health.Warning {
 		const subject = "the imported namespaces"
 		client, err := connect()
 		if err != nil {

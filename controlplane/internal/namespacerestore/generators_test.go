@@ -94,6 +94,7 @@ func (g generator) quota() string {
 	for _, resource := range []string{
 		"pods", "pods", "secrets", "configmaps", "services.nodeports", "persistentvolumeclaims", "limits.cpu",
 		"count/deployments.apps", "count/replicasets.apps", "count/ingresses.networking.k8s.io", "count/widgets.example.com",
+		g.namespace + ".deviceclass.resource.k8s.io/devices",
 	} {
 		if limit := g.sometimes(4, fmt.Sprintf("%s: '%d', ", resource, g.number(0, 3))); !strings.Contains(hard, resource) {
 			hard += limit

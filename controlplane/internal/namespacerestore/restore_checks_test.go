@@ -19,14 +19,15 @@ type outcome struct {
 	preview              map[ref]namespacerestore.Step
 }
 
-func (s scenario) restoreAndCheck(snapshot *namespacerestore.State, saved contents, options namespacerestore.Options) {
+// restoreAndCheck reports whether the restore has stopped after the Namespace.
+func (s scenario) restoreAndCheck(snapshot *namespacerestore.State, saved contents, options namespacerestore.Options) (isStopped bool) {
 	o := outcome{saved: saved, before: s.settle(s.t, s.namespace), preview: map[ref]namespacerestore.Step{}}
 	api, plan, err := s.plan(s.t, snapshot, options)
 	if err != nil {
 		if !o.hasRestrictions() || !strings.Contains(err.Error(), "would be rejected") {
 			s.t.Fatalf("got the refusal %q, want one only for a restriction that exists", err)
 		}
-		return
+		return false
 	}
 	for _, step := range plan.Steps {
 		o.preview[step.Ref] = *step
@@ -34,13 +35,65 @@ func (s scenario) restoreAndCheck(snapshot *namespacerestore.State, saved conten
 	var order []ref
 	err = api.Apply(s.t.Context(), plan, func(step *namespacerestore.Step, _ bool) { order = append(order, step.Ref) })
 	o.after = s.settle(s.t, s.namespace)
+	s.t.Logf("the restore ended with: %v", err)
+	s.report(o.checkNothingIsLoosened(plan))
+	if err != nil && strings.Contains(err.Error(), "only the Namespace was restored") {
+		s.report(o.checkStop(plan))
+		return true
+	}
 	problems := o.checkResult(plan, err)
 	if err == nil {
 		problems = slices.Concat(problems, o.checkObjects(), o.checkRestrictions(order))
 	}
+	s.report(problems)
+	return false
+}
+
+func (s scenario) report(problems []string) {
+	s.t.Helper()
 	if len(problems) > 0 {
 		s.t.Fatalf("%s", strings.Join(problems, "\n"))
 	}
+}
+
+// checkStop checks a restore that says that it has written only the Namespace.
+func (o outcome) checkStop(plan *namespacerestore.Plan) (problems []string) {
+	for _, step := range plan.Steps {
+		if step.Kind == "Namespace" && !strings.Contains(o.preview[step.Ref].Note, "the restore stops there") {
+			problems = append(problems, "the plan did not say that the restore may stop after the Namespace")
+		}
+		if step.Error != "" && !strings.Contains(step.Error, "ValidatingAdmissionPolicy 'ban'") {
+			problems = append(problems, fmt.Sprintf("%s has stopped the restore for a cause that the plan could know: %s", step.Ref, step.Error))
+		}
+	}
+	for _, r := range o.after.usersRefs() {
+		if paths := differingPaths(flatten(o.before[r]), flatten(o.after[r])); r.Kind != "Namespace" && (o.before[r] == nil || len(paths) > 0) {
+			problems = append(problems, fmt.Sprintf("%s was written, with the differences %v", r, paths))
+		}
+	}
+	return problems
+}
+
+// checkNothingIsLoosened holds at each moment of a restore: a limit has its earlier or its saved value, and the limits
+// precede all other objects.
+func (o outcome) checkNothingIsLoosened(plan *namespacerestore.Plan) (problems []string) {
+	isLimit := func(r ref) bool { return r.Kind == "Namespace" || r.Kind == "ResourceQuota" || r.Kind == "LimitRange" }
+	limits := func(o *object) string {
+		return fmt.Sprint(o != nil, field(o, "spec", "hard"), field(o, "spec", "limits"), field(o, "metadata", "labels", enforceLabel))
+	}
+	for r, is := range o.after {
+		if got := limits(is); isLimit(r) && got != limits(o.before[r]) && got != limits(o.saved[r]) {
+			problems = append(problems, fmt.Sprintf("%s: got %s, want the earlier %s or the saved %s", r, got, limits(o.before[r]), limits(o.saved[r])))
+		}
+	}
+	hasOthers := slices.ContainsFunc(plan.Steps, func(s *namespacerestore.Step) bool { return s.Done && !isLimit(s.Ref) })
+	for _, step := range plan.Steps {
+		writes := step.Action == namespacerestore.Create || step.Action == namespacerestore.Revert
+		if hasOthers && writes && isLimit(step.Ref) && limits(o.after[step.Ref]) != limits(o.saved[step.Ref]) {
+			problems = append(problems, fmt.Sprintf("other objects were restored before %s", step.Ref))
+		}
+	}
+	return problems
 }
 
 // hasRestrictions reports whether something could reject objects before the restore has written anything.

@@ -43,10 +43,29 @@ func TestProperty_RestoredNamespaceEqualsTheSavedOne(t *testing.T) {
 		s.changeCluster(saved)
 		options := namespacerestore.Options{OnlyDeleted: chance(t, 8)}
 		if chance(t, 4) {
-			s.interruptRestore(snapshot, options)
+			s.interruptRestore(snapshot, saved, options)
 		}
-		s.restoreAndCheck(snapshot, saved, options)
+		if chance(t, 4) {
+			s.restoreUnderBan(snapshot, saved, options)
+		}
+		if isStopped := s.restoreAndCheck(snapshot, saved, options); isStopped {
+			t.Fatalf("the restore stopped after the Namespace, although no policy of the cluster rejects an object")
+		}
 	})
+}
+
+// restoreUnderBan restores the namespace while a newer policy of the cluster rejects some of its objects.
+func (s scenario) restoreUnderBan(snapshot *namespacerestore.State, saved contents, options namespacerestore.Options) {
+	candidates := []string{"pods", "services", "deployments", "configmaps", "secrets", "persistentvolumeclaims", "resourcequotas", "widgets"}
+	resources := rapid.SliceOfN(rapid.SampledFrom(candidates), 1, 3).Draw(s.t, "banned resources")
+	level := rapid.SampledFrom([]string{"any", "baseline", "none", "privileged"}).Draw(s.t, "level of the ban")
+	defer s.banObjects(s.t, s.namespace, level, resources...)()
+	if isStopped := s.restoreAndCheck(snapshot, saved, options); !isStopped {
+		return
+	}
+	if isStopped := s.restoreAndCheck(snapshot, saved, options); isStopped {
+		s.t.Fatalf("the second restore stopped after the Namespace too, want its plan to predict the rejections")
+	}
 }
 
 var classKinds = map[string]string{
@@ -275,9 +294,11 @@ func (s scenario) takeAddresses(saved contents) {
 	}
 }
 
-// interruptRestore ends a restore after some of its steps, like an operator's Ctrl-C.
-func (s scenario) interruptRestore(snapshot *namespacerestore.State, options namespacerestore.Options) {
+// interruptRestore ends a restore after some of its steps, like an operator's Ctrl-C. The restore undoes nothing then, so
+// a kill leaves the same state.
+func (s scenario) interruptRestore(snapshot *namespacerestore.State, saved contents, options namespacerestore.Options) {
 	remaining := rapid.IntRange(1, 25).Draw(s.t, "steps before the interrupt")
+	o := outcome{saved: saved, before: s.settle(s.t, s.namespace)}
 	api, plan, err := s.plan(s.t, snapshot, options)
 	if err != nil {
 		return
@@ -290,6 +311,8 @@ func (s scenario) interruptRestore(snapshot *namespacerestore.State, options nam
 		}
 	})
 	s.t.Logf("the first restore ended with: %v", err)
+	o.after = s.settle(s.t, s.namespace)
+	s.report(o.checkNothingIsLoosened(plan))
 }
 
 // cleanUp frees the node ports at once. The rest goes in the background.

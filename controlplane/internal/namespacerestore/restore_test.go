@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -95,8 +96,6 @@ func (c *cluster) savedWithOldPod(t *testing.T) (self ref, snapshot *namespacere
 	c.createForTest(t, "", "{apiVersion: v1, kind: Namespace, metadata: {name: "+self.Name+"}}")
 	c.settle(t, self.Name)
 	must(t, c.create(t, parse(t, self.Name, "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostPID: true, containers: [{name: c, image: web}]}}")))
-	must(t, c.create(t, parse(t, self.Name, `{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: tenant},
-		roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}, subjects: [{kind: User, name: tenant}]}`)))
 	c.setLabel(t, self.Name, enforceLabel, "restricted")
 	return self, c.save(t, self.Name)
 }
@@ -120,23 +119,135 @@ func (c *cluster) interruptAfter(t *testing.T, snapshot *namespacerestore.State,
 
 func TestRestore_PodOlderThanItsPodSecurityLevelReturnsAfterAnInterrupt(t *testing.T) {
 	c := sharedCluster(t)
-	pod, binding := ref{Kind: "Pod", Name: "a"}, ref{Kind: "RoleBinding.rbac.authorization.k8s.io", Name: "tenant"}
+	pod := ref{Kind: "Pod", Name: "a"}
 	for _, kind := range []string{"Namespace", "Pod"} {
 		self, snapshot := c.savedWithOldPod(t)
 		c.delete(t, "", self, background)
 		c.awaitGone(t, "", self)
 		c.interruptAfter(t, snapshot, kind)
-		if got := c.settle(t, self.Name); got[binding] != nil || got[self].GetLabels()[enforceLabel] != "restricted" {
-			t.Errorf("after the %s: got the binding %v and the labels %v, want none yet and the level restricted", kind, got[binding], got[self].GetLabels())
-		}
 		c.restore(t, snapshot)
-		if got := c.read(t, self.Name); got[pod] == nil || got[binding] == nil || got[self].GetLabels()[enforceLabel] != "restricted" {
-			t.Errorf("after the %s: got %v, want the pod, the binding and the level restricted", kind, got)
+		if got := c.read(t, self.Name); got[pod] == nil || got[self].GetLabels()[enforceLabel] != "restricted" {
+			t.Errorf("after the %s: got %v, want the pod and the level restricted", kind, got)
 		}
 	}
 }
 
-func TestRestore_RepeatDoesNotLowerTheLevelOfANamespaceInUse(t *testing.T) {
+// A kill can follow any step, and other users can write after each.
+func TestRestore_LoosensNoLimitAtAnyStep(t *testing.T) {
+	c := sharedCluster(t)
+	self, _ := c.savedWithOldPod(t)
+	for _, source := range []string{deployment("a"), deployment("b"),
+		`{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {configmaps: "0", count/deployments.apps: "1"}}}`,
+	} {
+		must(t, c.create(t, parse(t, self.Name, source)))
+	}
+	c.settle(t, self.Name)
+	snapshot := c.save(t, self.Name)
+	c.delete(t, "", self, background)
+	c.awaitGone(t, "", self)
+	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
+	must(t, err)
+	must(t, api.Apply(t.Context(), plan, func(step *namespacerestore.Step, _ bool) {
+		level := c.get(t, "", self).GetLabels()[enforceLabel]
+		limit := field(c.get(t, self.Name, ref{Kind: "ResourceQuota", Name: "q"}), "spec", "hard", "count/deployments.apps")
+		if level != "restricted" || limit != "1" && step.Ref != self {
+			t.Errorf("after %s: got the level %q and the limit %v, want restricted and 1", step.Ref, level, limit)
+		}
+	}))
+	got := c.read(t, self.Name)
+	if len(got.ofKind("Deployment.apps")) != 2 || got[ref{Kind: "Pod", Name: "a"}] == nil || got[ref{Kind: "ConfigMap", Name: "kube-root-ca.crt"}] == nil {
+		t.Errorf("got %v, want both Deployments, the pod and the cluster's CA", slices.Collect(maps.Keys(got)))
+	}
+}
+
+func TestRestore_QuotaCountsTheOldPodsBeforeWorkloadsStart(t *testing.T) {
+	c := sharedCluster(t)
+	name, snapshot, _ := c.savedNamespace(t,
+		`{apiVersion: v1, kind: Pod, metadata: {name: old}, spec: {containers: [{name: c, image: web}]}}`,
+		strings.Replace(deployment("a"), "image: web", "image: web, resources: {limits: {cpu: 100m}}", 1),
+		`{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {pods: "2", limits.cpu: "9"}}}`)
+	c.restore(t, snapshot)
+	if got := c.settle(t, name); got[ref{Kind: "Pod", Name: "old"}] == nil || len(got.ofKind("Pod")) > 2 {
+		t.Errorf("got %v, want the old pod and at most one other", slices.Collect(maps.Keys(got)))
+	}
+}
+
+func TestRestore_ClaimOlderThanItsLimitRangeIsBoundAndReverted(t *testing.T) {
+	c := sharedCluster(t)
+	c.createForTest(t, "", `{apiVersion: v1, kind: PersistentVolume, metadata: {name: large},
+		spec: {accessModes: [ReadWriteOnce], capacity: {storage: 3Gi}, hostPath: {path: /unused}}}`)
+	name, snapshot, _ := c.savedNamespace(t, `{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: a, labels: {version: old}},
+		spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 3Gi}}, storageClassName: "", volumeName: large}}`,
+		`{apiVersion: v1, kind: LimitRange, metadata: {name: a}, spec: {limits: [{type: PersistentVolumeClaim, max: {storage: 2Gi}}]}}`)
+	claim := ref{Kind: "PersistentVolumeClaim", Name: "a"}
+	patch := func(body string) error {
+		_, err := c.resource(t, claim.Kind, name).Patch(t.Context(), claim.Name, types.MergePatchType, []byte(body), metav1.PatchOptions{})
+		return err
+	}
+	c.restore(t, snapshot)
+	await(t, "the PVC is bound", func() error {
+		if got := field(c.get(t, name, claim), "status", "phase"); got != "Bound" {
+			return fmt.Errorf("got the phase %v", got)
+		}
+		return nil
+	})
+	const relabel = `{"metadata": {"labels": {"version": "new"}}}`
+	if err := patch(relabel); !apierrors.IsForbidden(err) {
+		t.Errorf("got %v for a user's update, want it rejected by the LimitRange", err)
+	}
+	c.delete(t, name, ref{Kind: "LimitRange", Name: "a"}, background)
+	await(t, "the PVC can be changed", func() error { return patch(relabel) })
+	c.restore(t, snapshot)
+	if got := c.get(t, name, claim).GetLabels()["version"]; got != "old" {
+		t.Errorf("got the version %q, want old", got)
+	}
+}
+
+func TestRestore_ObeysALimitThatStays(t *testing.T) {
+	c := sharedCluster(t)
+	name, snapshot, _ := c.savedNamespace(t, `{apiVersion: v1, kind: Secret, metadata: {name: a}}`, `{apiVersion: v1, kind: Secret, metadata: {name: b}}`,
+		`{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {secrets: "1"}}}`)
+	c.restore(t, snapshot)
+	c.delete(t, name, ref{Kind: "Secret", Name: "b"}, background)
+	if _, _, err := c.plan(t, snapshot, namespacerestore.Options{}); err == nil || !strings.Contains(err.Error(), "raise that limit to 2") {
+		t.Errorf("got %v, want a refusal with the limit that is needed", err)
+	}
+}
+
+// The pod's ServiceAccount is missing during the dry run, which must not hide the policy.
+func TestRestore_StopsAfterTheNamespaceIfTheClusterRejectsAnObject(t *testing.T) {
+	c := sharedCluster(t)
+	name, snapshot, _ := c.savedNamespace(t, `{apiVersion: v1, kind: ServiceAccount, metadata: {name: a}}`,
+		`{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {serviceAccountName: a, containers: [{name: c, image: web}]}}`)
+	defer c.banObjects(t, name, "any", "pods")()
+	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
+	must(t, err)
+	err = api.Apply(t.Context(), plan, func(*namespacerestore.Step, bool) {})
+	if got := c.read(t, name).usersRefs(); len(got) != 1 || err == nil || !strings.Contains(err.Error(), "only the Namespace was restored") {
+		t.Fatalf("got %v and the error %v, want only the Namespace, and an error that says so", got, err)
+	}
+	_, plan, err = c.plan(t, snapshot, namespacerestore.Options{})
+	must(t, err)
+	if !slices.ContainsFunc(plan.Steps, func(s *namespacerestore.Step) bool { return s.Kind == "Pod" && strings.Contains(s.Warning, "'ban'") }) {
+		t.Error("the next plan does not warn of the pod")
+	}
+}
+
+func TestRestore_RepeatWarnsIfAPolicyRejectsTheOwnersOfOneObject(t *testing.T) {
+	c := sharedCluster(t)
+	name, snapshot, _ := c.savedNamespace(t, `{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}`, deployment("b"))
+	c.interruptAfter(t, snapshot, "ConfigMap")
+	defer c.banObjects(t, name, "any", "configmaps")()
+	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
+	must(t, err)
+	predicted := plan.Warnings()
+	must(t, api.Apply(t.Context(), plan, func(*namespacerestore.Step, bool) {}))
+	if predicted != 1 || plan.Warnings() != 1 {
+		t.Errorf("got %d warnings in the plan and %d in the result, want the one about the ConfigMap", predicted, plan.Warnings())
+	}
+}
+
+func TestRestore_RepeatDoesNotSkipTheLevelOfANamespaceInUse(t *testing.T) {
 	c := sharedCluster(t)
 	self, snapshot := c.savedWithOldPod(t)
 	pod := ref{Kind: "Pod", Name: "a"}
@@ -150,7 +261,7 @@ func TestRestore_RepeatDoesNotLowerTheLevelOfANamespaceInUse(t *testing.T) {
 	}
 }
 
-func TestRestore_InterruptLeavesNoQuotaRaised(t *testing.T) {
+func TestRestore_RepeatExceedsTheQuotaThatAnInterruptedRestoreWrote(t *testing.T) {
 	c := sharedCluster(t)
 	name, snapshot, _ := c.savedNamespace(t, deployment("a"), deployment("b"), deployment("c"),
 		`{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {pods: "2", count/deployments.apps: "1"}}}`)
@@ -162,49 +273,4 @@ func TestRestore_InterruptLeavesNoQuotaRaised(t *testing.T) {
 	if got := len(c.read(t, name).ofKind("Deployment.apps")); got != 3 {
 		t.Errorf("got %d Deployments after the repeat, want 3", got)
 	}
-}
-
-// The webhook's pods never become ready, because there is no node.
-func TestRestore_PassesTheNamespacesOwnWebhook(t *testing.T) {
-	c := sharedCluster(t)
-	name, snapshot, _ := c.savedNamespace(t, deployment("a"), deployment("b"), `{apiVersion: v1, kind: Secret, metadata: {name: tls}}`,
-		`{apiVersion: v1, kind: Service, metadata: {name: hook}, spec: {selector: {app: b}, ports: [{port: 443}]}}`)
-	configuration := c.createForTest(t, "", fmt.Sprintf(`{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration,
-		metadata: {name: hook}, webhooks: [{name: hook.example.com, sideEffects: None, admissionReviewVersions: [v1],
-		clientConfig: {service: {namespace: %s, name: hook}}, namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: %[1]s}},
-		rules: [{apiGroups: ["*"], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: ["*"]}]}]}`, name))
-	awaitBlocked := func(source string) {
-		await(t, "the webhook blocks the namespace", func() error {
-			o := parse(t, name, source)
-			_, err := c.resource(t, o.GetKind(), name).Create(t.Context(), o, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-			if err == nil || !strings.Contains(err.Error(), "failed calling webhook") {
-				return errors.Join(errors.New("it was not called"), err)
-			}
-			return nil
-		})
-	}
-	awaitBlocked("{apiVersion: v1, kind: Namespace, metadata: {name: " + name + "}}")
-	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
-	must(t, err)
-	api.RetryFor = 10 * time.Second
-	var order []string
-	must(t, api.Apply(t.Context(), plan, func(step *namespacerestore.Step, _ bool) {
-		if t.Logf("%s: %s", step.Ref, step.Error); step.Kind != "Deployment.apps" || !step.Done {
-			return
-		}
-		order = append(order, step.Name)
-		await(t, "the Deployment has pods", func() error {
-			if got := len(c.read(t, name).ofKind("Pod")); got < 3*len(order) {
-				return fmt.Errorf("got %d pods", got)
-			}
-			return nil
-		})
-	}))
-	if got := fmt.Sprint(order); got != "[b a]" || plan.Warnings() != 1 {
-		t.Errorf("got the Deployments %s and %d warnings, want the webhook's first, and a warning that it is not ready", got, plan.Warnings())
-	}
-	if got := field(c.get(t, "", refOf(configuration)), "webhooks"); !reflect.DeepEqual(got, field(configuration, "webhooks")) {
-		t.Errorf("got the webhooks %v, want them as they were", got)
-	}
-	awaitBlocked("{apiVersion: v1, kind: ConfigMap, metadata: {name: later}}")
 }
