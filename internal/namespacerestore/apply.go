@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -165,14 +166,16 @@ func isConcurrentWrite(err error) bool {
 	return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
 }
 
+// unreadParameter matches the denial of an admission policy whose parameter is not in its cache, or was not read in time.
+var unreadParameter = regexp.MustCompile(`no params found for policy binding|failed to configure binding: .*context deadline exceeded`)
+
 func isTemporary(err error) bool {
 	var transport *url.Error
 	// The status of a ResourceQuota lags behind its limits, and behind deletions.
 	isQuotaError := apierrors.IsForbidden(err) && (quotaRejection.MatchString(err.Error()) || strings.Contains(err.Error(), "insufficient quota"))
 	// Admission reads the labels of a Namespace from a cache, which lags behind the start of an import.
 	isHoldError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), holdPolicyName)
-	// An admission policy reads its parameters from a cache too.
-	isParameterError := err != nil && strings.Contains(err.Error(), "no params found for policy binding")
+	isParameterError := err != nil && unreadParameter.MatchString(err.Error())
 	// A Service is reported as invalid if the creation of its IPAddress fails.
 	isAllocatorError := apierrors.IsInvalid(err) && strings.Contains(err.Error(), "failed to allocate IP") && !rejectedClusterIP.MatchString(err.Error())
 	var status apierrors.APIStatus

@@ -202,3 +202,16 @@ func TestApply_ReportsTheWarningsOfTheAPI(t *testing.T) {
 	wantStep(t, plan, "create db", "would violate PodSecurity")
 	wantStep(t, plan, "create login", "hidden")
 }
+
+func TestIsTemporary_PolicyThatCouldNotReadItsParameter(t *testing.T) {
+	for cause, want := range map[string]bool{
+		`failed to configure binding: Get "https://127.0.0.1/api/v1/namespaces/a/configmaps/b": context deadline exceeded`: true,
+		"failed expression: false": false,
+	} {
+		denial := apierrors.NewInvalid(schema.GroupKind{Kind: kindSecret}, "a", nil)
+		denial.ErrStatus.Message = "ValidatingAdmissionPolicy 'p' with binding 'b' denied request: " + cause
+		if got := isTemporary(denial); got != want {
+			t.Errorf("%s: got %t, want %t", cause, got, want)
+		}
+	}
+}

@@ -19,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
@@ -131,7 +132,9 @@ func startPeer(t *testing.T) peer.Config {
 
 // clusterObjects has a custom kind, and a policy that rejects pods with the label risky if the ConfigMap a says so. The
 // policy "ban" is configured outside the namespace, by banObjects.
-var clusterObjects = []string{`
+var clusterObjects = []string{
+	`{apiVersion: v1, kind: Namespace, metadata: {name: other}}`,
+	`{apiVersion: v1, kind: ConfigMap, metadata: {name: ban, namespace: other}, data: {target: none, level: any, resources: none}}`, `
 {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: widgets.example.com}, spec: {
   group: example.com, scope: Namespaced, names: {kind: Widget, plural: widgets},
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}`, `
@@ -150,7 +153,6 @@ var clusterObjects = []string{`
     params.data.level in ['any', namespaceObject.metadata.labels[?'pod-security.kubernetes.io/enforce'].orValue('none')])"}]}}`, `
 {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: ban}, spec: {
   policyName: ban, validationActions: [Deny], paramRef: {namespace: other, name: ban, parameterNotFoundAction: Allow}}}`,
-	`{apiVersion: v1, kind: Namespace, metadata: {name: other}}`,
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -168,7 +170,9 @@ func startCluster(t *testing.T) *cluster {
 	must(t, err)
 	await(t, "the peer serves its own custom resources", func() error { return c.discover("AddressPool.network.tripod.dev") })
 	for _, source := range clusterObjects {
-		must(t, c.create(t, parse(t, "", source)))
+		o := &object{}
+		must(t, yaml.Unmarshal([]byte(source), o))
+		must(t, c.create(t, o))
 	}
 	await(t, "the custom kind is served", func() error { return c.discover("Widget.example.com") })
 	return c
@@ -270,15 +274,15 @@ func (c *cluster) banObjects(t failer, namespace, level string, resources ...str
 			return errors.Join(errors.New("the probe got the wrong answer"), err)
 		})
 	}
-	ban := parse(t, "other", fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: ban}, data: {target: %s, level: %s, resources: '%s'}}",
-		namespace, level, strings.Join(resources, ",")))
-	must(t, c.create(t, ban))
-	t.Logf("ban %v", ban.Object["data"])
-	awaitBan(true)
-	return func() {
-		c.delete(t, "other", refOf(ban), metav1.DeletePropagationBackground)
-		awaitBan(false)
+	setTarget := func(target string) {
+		patch := fmt.Appendf(nil, `{"data": {"target": %q, "level": %q, "resources": %q}}`, target, level, strings.Join(resources, ","))
+		t.Logf("ban %s", patch)
+		_, err := c.resource(t, "ConfigMap", "other").Patch(context.Background(), "ban", types.MergePatchType, patch, metav1.PatchOptions{})
+		must(t, err)
+		awaitBan(target == namespace)
 	}
+	setTarget(namespace)
+	return func() { setTarget("none") }
 }
 
 // contents has the objects of a namespace, and the Namespace.
