@@ -2,10 +2,51 @@ package namespacerestore
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta/testrestmapper"
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/dynamic/fake"
+	"k8s.io/client-go/kubernetes/scheme"
 )
+
+// podCounter is an Admission for which each object uses one pod of a quota.
+type podCounter struct{ Admission }
+
+func (podCounter) QuotaUsage(*corev1.ResourceQuota, schema.GroupResource, *object) (corev1.ResourceList, error) {
+	return corev1.ResourceList{corev1.ResourcePods: resource.MustParse("1")}, nil
+}
+
+func TestApply_WorkloadsWaitUntilTheQuotaHasCountedAPodThatSkippedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		quota := func(used string) *object {
+			return parseObject(t, source("v1 ResourceQuota", "q", `status: {hard: {pods: "2"}, used: {pods: "`+used+`"}}`))
+		}
+		api := fake.NewSimpleDynamicClient(scheme.Scheme, quota("0"))
+		plan := planFor(t, stateOf(t, shop, source("v1 Pod", "old", "spec: {}"), statefulSet), stateOf(t, shop))
+		plan.step(Ref{kindPod, "old"}).skipsQuotas = true
+		const delay = 5 * time.Second
+		start := time.Now()
+		time.AfterFunc(delay, func() {
+			if err := api.Tracker().Update(corev1.SchemeGroupVersion.WithResource("resourcequotas"), quota("1"), "shop"); err != nil {
+				t.Error(err)
+			}
+		})
+		cluster := &Cluster{Client: api, Mapper: testrestmapper.TestOnlyStaticRESTMapper(scheme.Scheme), Admission: podCounter{}, RetryFor: time.Minute}
+		var createdAfter time.Duration
+		must(t, cluster.Apply(t.Context(), plan, func(step *Step, _ bool) {
+			if step.Kind == kindStatefulSet {
+				createdAfter = time.Since(start)
+			}
+		}))
+		if createdAfter < delay {
+			t.Errorf("got the workload after %s, want it after the pod was counted at %s", createdAfter, delay)
+		}
+	})
+}
 
 func TestShowsMissingRoom(t *testing.T) {
 	pods := func(n string) corev1.ResourceList {
