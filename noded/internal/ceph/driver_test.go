@@ -5,8 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,21 +17,10 @@ import (
 )
 
 func TestStage_OutlastsItsCallUntilTheUnstage(t *testing.T) {
-	var begun, ended atomic.Int32
-	peer := httptest.NewServer(hostapi.NewMux(hostapi.PeerAPI, []hostapi.Handler{
-		hostapi.Handle(cephapi.AttachRoute, func(ctx context.Context, _ cephapi.AttachRequest) (cephapi.Access, error) {
-			begun.Add(1)
-			defer ended.Add(1)
-			select {
-			case <-ctx.Done():
-			case <-t.Context().Done():
-			}
-			return cephapi.Access{}, errors.New("ended")
-		}),
-	}))
-	t.Cleanup(peer.Close)
-	s := &attachments{dir: t.TempDir(), log: slog.New(slog.DiscardHandler), api: hostapi.Endpoint{Client: peer.Client(), URL: peer.URL}}
+	peer := silentPeer{requests: make(chan context.Context, 2)}
+	s := &attachments{dir: t.TempDir(), log: slog.New(slog.DiscardHandler), api: peer}
 	d, target := &driver{attachments: s, serving: t.Context()}, t.TempDir()
+	var mount context.Context
 	for range 2 {
 		call, cancel := context.WithCancel(t.Context())
 		result := make(chan error)
@@ -41,14 +28,16 @@ func TestStage_OutlastsItsCallUntilTheUnstage(t *testing.T) {
 			_, err := d.NodeStageVolume(call, &csi.NodeStageVolumeRequest{VolumeId: "shared/v", StagingTargetPath: target})
 			result <- err
 		}()
-		poll.Until(t, time.Minute, "the mount has begun", func() bool { return begun.Load() > 0 })
+		if mount == nil {
+			mount = <-peer.requests
+		}
 		cancel()
 		if err := <-result; !errors.Is(err, context.Canceled) {
 			t.Fatalf("got %v, want the end of the call", err)
 		}
 	}
-	if all, err := s.list(); err != nil || len(all) != 1 || all[0].Closing || begun.Load() != 1 || ended.Load() != 0 {
-		t.Fatalf("got the records %v, error %v, %d mounts begun and %d ended, want one that continues", all, err, begun.Load(), ended.Load())
+	if all, err := s.list(); err != nil || len(all) != 1 || len(peer.requests) > 0 || mount.Err() != nil {
+		t.Fatalf("got the records %v, error %v, %d more mounts and the end %v, want one mount that continues", all, err, len(peer.requests), mount.Err())
 	}
 	t.Setenv("PATH", "") // The unstage must not ask this machine's systemd for the client, and so cannot finish.
 	unstage, cancel := context.WithCancel(t.Context())
@@ -57,15 +46,16 @@ func TestStage_OutlastsItsCallUntilTheUnstage(t *testing.T) {
 		defer close(finished)
 		_, _ = d.NodeUnstageVolume(unstage, &csi.NodeUnstageVolumeRequest{StagingTargetPath: target})
 	}()
-	poll.Until(t, time.Minute, "the mount has ended", func() bool { return ended.Load() == 1 })
+	poll.Until(t, time.Minute, "the mount has ended", func() bool { return errors.Is(mount.Err(), context.Canceled) })
 	cancel()
 	<-finished
 }
 
-// silentPeer accepts requests, and never answers.
-type silentPeer struct{}
+// silentPeer passes on the context of each request, and never answers.
+type silentPeer struct{ requests chan context.Context }
 
-func (silentPeer) Send(_ hostapi.Spec, r *http.Request) (*http.Response, error) {
+func (p silentPeer) Send(_ hostapi.Spec, r *http.Request) (*http.Response, error) {
+	p.requests <- r.Context()
 	<-r.Context().Done()
 	return nil, r.Context().Err()
 }
@@ -75,7 +65,7 @@ func TestRequestAccess_GivesUpOnASilentPeer(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), stageTimeout)
 		defer cancel()
 		began := time.Now()
-		_, err := (&attachments{api: silentPeer{}}).requestAccess(ctx, &attachment{Pool: cephapi.Shared, Volume: "v"})
+		_, err := (&attachments{api: silentPeer{requests: make(chan context.Context, 1)}}).requestAccess(ctx, &attachment{Pool: cephapi.Shared, Volume: "v"})
 		if waited := time.Since(began); err == nil || waited > peerCallTimeout {
 			t.Errorf("got the error %v after %v, want one within %v", err, waited, peerCallTimeout)
 		}
