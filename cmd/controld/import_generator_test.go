@@ -46,6 +46,8 @@ type oldObject struct {
 	needsWarning bool
 	// conflicts is true if the new cluster has another object of this name.
 	conflicts bool
+	// selectorPath leads to the namespace selector of a cluster-wide rule. For a webhook, it begins at that webhook.
+	selectorPath []string
 }
 
 func (o *oldObject) id() objectID { return idOfObject(o.Unstructured) }
@@ -57,6 +59,12 @@ func (o *oldObject) as(p purpose) *oldObject {
 
 func (o *oldObject) needing(others ...*oldObject) *oldObject {
 	o.needs = append(o.needs, others...)
+	return o
+}
+
+// selecting records where a cluster-wide rule has its namespace selector. Its copy must change unless it has exceptions.
+func (o *oldObject) selecting(selector string, path ...string) *oldObject {
+	o.selectorPath, o.needsWarning = path, selector != withoutSystemNamespaces
 	return o
 }
 
@@ -77,6 +85,8 @@ type oldSite struct {
 	objects    []*oldObject
 	// dnsCommands must be in the report of a complete import.
 	dnsCommands []string
+	// strictBinding may be nil.
+	strictBinding *oldObject
 	// mayWarn is false if a complete import has no reason to warn.
 	mayWarn bool
 	used    map[string]bool
@@ -243,6 +253,7 @@ var siteParts = []func(*oldSite){
 	(*oldSite).addDevices, (*oldSite).addCustomResources, (*oldSite).addChart, (*oldSite).addAdmissionPolicy, (*oldSite).addWebhook,
 	(*oldSite).addAPIService, (*oldSite).addNetworkPolicies, (*oldSite).addPinnedPod, (*oldSite).addClusterSettings, (*oldSite).addHostState,
 	(*oldSite).addAddOn, (*oldSite).addNodeLocalDNS, (*oldSite).addTripodPool, (*oldSite).addConflict, (*oldSite).addTrustBundle,
+	(*oldSite).addStrictPolicy,
 }
 
 func generateSite(t *rapid.T) *oldSite {
@@ -406,7 +417,16 @@ func (s *oldSite) addChart() {
 	s.addRelease(namespace, objects...).needing(objects...)
 }
 
-// addAdmissionPolicy adds a policy for all namespaces. It matches no request of the test.
+const withoutSystemNamespaces = `{matchExpressions: [
+	{key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-public, kube-node-lease]}]}`
+
+// namespaceSelector returns a selector of all application namespaces.
+func (s *oldSite) namespaceSelector() string {
+	return choose(s, "namespace selector", "{}", withoutSystemNamespaces, "{matchExpressions: [{key: open, operator: DoesNotExist}]}",
+		"{matchExpressions: [{key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system]}]}")
+}
+
+// addAdmissionPolicy adds a policy for all application namespaces. It matches no request of the test.
 func (s *oldSite) addAdmissionPolicy() {
 	kind, effect, actions := "ValidatingAdmissionPolicy", "validations: [{expression: 'false'}]", "validationActions: [Deny]"
 	if choose(s, "policy", "validating", "mutating") == "mutating" {
@@ -417,9 +437,22 @@ func (s *oldSite) addAdmissionPolicy() {
 	parameters := s.add("v1 ConfigMap", choose(s, "parameters' namespace", "kube-system", s.applicationNamespace()), "data: {key: old}")
 	policy := s.add(admissionV1+kind, "", `spec: {paramKind: {apiVersion: v1, kind: ConfigMap}, %s, matchConstraints: {resourceRules: [
 		{apiGroups: [""], apiVersions: [v1], operations: [CONNECT], resources: [pods/exec]}]}}`, effect).as(passiveObject)
-	binding := s.add(admissionV1+kind+"Binding", "", "spec: {policyName: %s, paramRef: {namespace: %s, name: %s, parameterNotFoundAction: Deny}, %s}",
-		policy.GetName(), parameters.GetNamespace(), parameters.GetName(), actions)
-	s.governNamespaces(binding.needing(policy, parameters))
+	selector := s.namespaceSelector()
+	binding := s.add(admissionV1+kind+"Binding", "", `spec: {policyName: %s, matchResources: {namespaceSelector: %s},
+		paramRef: {namespace: %s, name: %s, parameterNotFoundAction: Deny}, %s}`,
+		policy.GetName(), selector, parameters.GetNamespace(), parameters.GetName(), actions)
+	s.governNamespaces(binding.needing(policy, parameters).selecting(selector, "spec", "matchResources", "namespaceSelector"))
+}
+
+// probeName is the name of the ConfigMaps that a strict policy rejects.
+const probeName = "rejected"
+
+// addStrictPolicy adds a policy for all namespaces, which checkStrictPolicy tries in the new cluster.
+func (s *oldSite) addStrictPolicy() {
+	policy := s.add(admissionV1+"ValidatingAdmissionPolicy", "", `spec: {validations: [{expression: "request.name != '%s'"}],
+		matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [configmaps]}]}}`, probeName)
+	s.strictBinding = s.add(admissionV1+"ValidatingAdmissionPolicyBinding", "", "spec: {policyName: %s, validationActions: [Deny]}", policy.GetName())
+	s.governNamespaces(s.strictBinding.needing(policy.as(passiveObject)).selecting("", "spec", "matchResources", "namespaceSelector"))
 }
 
 // governNamespaces records that every application namespace needs a cluster-wide rule.
@@ -441,8 +474,9 @@ func (s *oldSite) addWebhook() {
 		return
 	}
 	service := s.addService(s.anyNamespace())
-	service.needing(s.add(kind, "", "webhooks: [{clientConfig: {service: {namespace: %s, name: %s}}, %s}]",
-		service.GetNamespace(), service.GetName(), webhookFields).needing(service))
+	selector := s.namespaceSelector()
+	service.needing(s.add(kind, "", "webhooks: [{clientConfig: {service: {namespace: %s, name: %s}}, namespaceSelector: %s, %s}]",
+		service.GetNamespace(), service.GetName(), selector, webhookFields).needing(service).selecting(selector, "namespaceSelector"))
 }
 
 func (s *oldSite) addAPIService() {
@@ -464,7 +498,13 @@ func (s *oldSite) addNetworkPolicies() {
 	block := choose(s, "block", "{cidr: 192.0.2.0/24}", "{cidr: 10.244.0.0/16}", "{cidr: 0.0.0.0/0, except: [10.244.0.0/16]}")
 	policy := s.add(networkV1+"NetworkPolicy", s.applicationNamespace(), "spec: {podSelector: {}, egress: [{to: [{ipBlock: %s}]}]}", block)
 	policy.needsWarning = strings.Contains(block, "10.244")
-	s.governNamespaces(s.add("policy.networking.k8s.io/v1alpha2 ClusterNetworkPolicy", "", "spec: {tier: Admin, priority: 1, subject: {namespaces: {}}}"))
+	selector := s.namespaceSelector()
+	subject, path := "namespaces: "+selector, []string{"spec", "subject", "namespaces"}
+	if choose(s, "subject", "namespaces", "pods") == "pods" {
+		subject, path = "pods: {podSelector: {}, namespaceSelector: "+selector+"}", []string{"spec", "subject", "pods", "namespaceSelector"}
+	}
+	rule := s.add("policy.networking.k8s.io/v1alpha2 ClusterNetworkPolicy", "", "spec: {tier: Admin, priority: 1, subject: {%s}}", subject)
+	s.governNamespaces(rule.selecting(selector, path...))
 }
 
 func (s *oldSite) addPinnedPod() {
@@ -498,13 +538,23 @@ func (s *oldSite) addAddOn() {
 	settings := s.add("v1 ConfigMap", namespace, "data: {key: old}")
 	objects := append(s.addAddOnWorkload(namespace, a.image, settings), settings.as(addOnObject))
 	if choose(s, "installation", "chart", "manifests") == "chart" {
-		s.addRelease(namespace, append(objects, s.addSecret(namespace).as(addOnObject))...).as(addOnObject)
+		s.addRelease(namespace, append(objects, s.addExtraManifests(namespace)...)...).as(addOnObject)
 	}
 	if a.group != "" {
 		s.addCRD(a.group, a.settings, "Namespaced").as(addOnObject)
 		s.addCRD(a.group, a.state, "Namespaced").as(addOnObject)
 		s.add(a.group+"/v1 "+a.state, s.applicationNamespace(), "").as(addOnObject)
 		s.add(a.group+"/v1 "+a.settings, s.applicationNamespace(), "").staysBehind = true
+	}
+}
+
+// addExtraManifests adds a site's own objects, for the chart of an add-on.
+func (s *oldSite) addExtraManifests(namespace string) []*oldObject {
+	account, role := s.add("v1 ServiceAccount", namespace, "").as(passiveObject), s.addRole("ClusterRole", "")
+	subject := fmt.Sprintf("{kind: ServiceAccount, namespace: %s, name: %s}", namespace, account.GetName())
+	return []*oldObject{
+		account, role, s.addBinding("", "ClusterRole", role.GetName(), subject).needing(role),
+		s.addSecret(namespace), s.addService(namespace), s.add("v1 ConfigMap", s.anyNamespace(), "data: {key: old}"),
 	}
 }
 

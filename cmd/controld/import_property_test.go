@@ -10,9 +10,12 @@ import (
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
@@ -100,7 +103,9 @@ func TestProperty_ImportAccountsForEveryObject(t *testing.T) {
 		for _, o := range c.objects {
 			c.checkObject(o)
 			c.checkNeeds(o)
+			c.checkSelector(o)
 		}
+		c.checkStrictPolicy()
 		c.checkSummary()
 	})
 }
@@ -312,6 +317,56 @@ func (c *importCase) checkNeeds(o *oldObject) {
 			c.t.Errorf("%v is copied without %v, which it needs", o.id(), needed.id())
 		case !c.hasWarning(o.id()) && !c.hasWarning(needed.id()) && !c.hasWarning(objectID{Kind: needed.id().Kind, Name: needed.GetName()}):
 			c.t.Errorf("%v needs %v from another namespace, and nothing warns of it", o.id(), needed.id())
+		}
+	}
+}
+
+var protectedNamespaces = []string{"kube-system", "kube-public", "kube-node-lease"}
+
+// checkSelector checks that the copy of a cluster-wide rule selects the applications' namespaces, but not Tripod's.
+func (c *importCase) checkSelector(o *oldObject) {
+	if o.selectorPath == nil || !c.isCopied(o) {
+		return
+	}
+	root := c.copies[o.id()].Object
+	if webhooks, isList := root["webhooks"].([]any); isList {
+		root = webhooks[0].(map[string]any)
+	}
+	fields, _, err := unstructured.NestedMap(root, o.selectorPath...)
+	requireNoError(c.t, err)
+	var typed metav1.LabelSelector
+	requireNoError(c.t, runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &typed))
+	selector, err := metav1.LabelSelectorAsSelector(&typed)
+	requireNoError(c.t, err)
+	for _, name := range slices.Concat(protectedNamespaces, c.namespaces) {
+		if got, want := selector.Matches(labels.Set{corev1.LabelMetadataName: name}), slices.Contains(c.namespaces, name); got != want {
+			c.t.Errorf("%v has the selector %q, want it to select namespace %s: %t", o.id(), selector, name, want)
+		}
+	}
+}
+
+// checkStrictPolicy waits until the copied policy rejects a ConfigMap, and then tries Tripod's namespaces.
+func (c *importCase) checkStrictPolicy() {
+	if c.strictBinding == nil || !c.isCopied(c.strictBinding) {
+		return
+	}
+	create := func(namespace string) error {
+		probe := &unstructured.Unstructured{}
+		probe.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("ConfigMap"))
+		probe.SetName(probeName)
+		dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
+		_, err := c.target.resource(objectID{Kind: "ConfigMap", Namespace: namespace}).Create(context.Background(), probe, dryRun)
+		return err
+	}
+	requireNoError(c.t, poll.Wait(importPeerTimeout/10, func() error {
+		if err := create("default"); err == nil || !strings.Contains(err.Error(), c.strictBinding.GetName()) {
+			return fmt.Errorf("got %v in namespace default, want a rejection by %v", err, c.strictBinding.id())
+		}
+		return nil
+	}))
+	for _, namespace := range protectedNamespaces {
+		if err := create(namespace); err != nil {
+			c.t.Errorf("got %v in namespace %s, want no policy there", err, namespace)
 		}
 	}
 }

@@ -198,9 +198,9 @@ func (old oldCluster) findBuiltInObjects() *builtInObjects {
 	for _, o := range all {
 		b.mark(o, replacementByGroup(o))
 		b.mark(o, replacementByName(o))
-		// A site's chart may wrap an add-on together with custom resources of other APIs, such as network policies.
-		if release := helmRelease(o); release.Name != "" && !isMixed[release] && isKubernetesGroup(o.GroupVersionKind().Group) {
-			b.mark(o, releases[release])
+		// Only the records follow from the release, because a chart can also hold a site's own objects.
+		if _, revision := helmRevision(o); revision > 0 && helmRelease(o).Name != "" && !isMixed[helmRelease(o)] {
+			b.mark(o, releases[helmRelease(o)])
 		}
 		if b.workloads[o] {
 			b.markReferences(old, o)

@@ -231,7 +231,7 @@ func (p *importPlanner) isControlPlaneAccount(o *object) bool {
 		p.old.get("", kindClusterRoleBinding, "system:controller:"+o.GetName()) != nil
 }
 
-// concernsSelection reports whether a left-out object is in a selected namespace, governs one, or grants it access.
+// concernsSelection reports whether a left-out object is in a selected namespace or one of its releases, governs it, or grants it access.
 func (p *importPlanner) concernsSelection(o *object) bool {
 	if len(p.Include) > 0 {
 		return false
@@ -241,7 +241,7 @@ func (p *importPlanner) concernsSelection(o *object) bool {
 			slices.ContainsFunc(items(o, "subjects"), func(subject map[string]any) bool {
 				return subject["name"] == "system:serviceaccounts" || subject["name"] == "system:authenticated"
 			})
-		return o.GetNamespace() == name || grantsAccess && p.own[keyOf(o)] == nil ||
+		return o.GetNamespace() == name || helmRelease(o).Namespace == name || grantsAccess && p.own[keyOf(o)] == nil ||
 			p.old.appliesTo(o, p.old.get("", kindNamespace, name)) && !p.comesWithParameters(o)
 	})
 }

@@ -335,6 +335,9 @@ func (p *importPlanner) convert(s *Step) []*object {
 		return p.convertTripodPool(s)
 	case kindValidatingBinding, kindMutatingBinding, kindClusterPolicy:
 		p.warnOfResidents(s)
+		p.exemptSystemNamespaces(s)
+	case kindValidatingWebhook, kindMutatingWebhook:
+		p.exemptSystemNamespaces(s)
 	case kindPriorityClass:
 		p.convertDefaultPriority(s)
 	case kindVolume:
@@ -344,23 +347,6 @@ func (p *importPlanner) convert(s *Step) []*object {
 			"storageclass.beta.kubernetes.io/is-default-class")
 	}
 	return p.classesOfTemplates(s.saved)
-}
-
-// warnOfResidents warns of a cluster-wide policy that would also restrict applications for which it was not written.
-func (p *importPlanner) warnOfResidents(s *Step) {
-	i := slices.IndexFunc(p.residents, func(namespace *object) bool { return p.old.appliesTo(s.saved, namespace) })
-	if i >= 0 {
-		s.warn("it also applies to namespaces that are not imported, such as %s: narrow its selector in the old cluster, "+
-			"or leave it out with --exclude", p.residents[i].GetName())
-	}
-}
-
-// isResident is false for the namespaces that every cluster has.
-func (p *importPlanner) isResident(namespace *object) bool {
-	name := namespace.GetName()
-	isCopied := p.old.find(keyOf(namespace)) != nil && p.isImported(name)
-	return !isCopied && importState(namespace) == "" && namespace.GetDeletionTimestamp() == nil &&
-		name != metav1.NamespaceDefault && !isSystemNamespace(name)
 }
 
 // convertDefaultPriority leaves this cluster's default PriorityClass in place, because the API allows only one.
