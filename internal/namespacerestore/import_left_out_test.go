@@ -18,7 +18,7 @@ import (
 func (r *importRig) report(t *testing.T, sources ...string) string {
 	t.Helper()
 	for _, source := range sources {
-		must(t, r.old.ensure(t.Context(), parseObject(t, source)))
+		must(t, r.old.ensure(t.Context(), parseAsWritten(t, source)))
 	}
 	plan, err := r.target.PlanImport(t.Context(), r.old, r.options)
 	must(t, err)

@@ -37,14 +37,19 @@ func (c *Cluster) MountVolume(ctx context.Context, namespace, name, node string)
 	if err := c.ensure(ctx, pod); err != nil {
 		return "", fmt.Errorf("create the pod that mounts the volume: %w", err)
 	}
+	var readErr error
 	err = wait.PollUntilContextTimeout(ctx, time.Second, c.RetryFor, true, func(ctx context.Context) (bool, error) {
 		live, err := c.core("pods", namespace).Get(ctx, pod.Name, metav1.GetOptions{})
 		if err != nil {
+			readErr = err
 			return false, err
 		}
 		runsOn = text(live, "spec", "nodeName")
-		return hasCondition(live, "Ready"), nil
+		return hasCondition(live, "Ready") && live.GetDeletionTimestamp() == nil, nil
 	})
+	if readErr != nil {
+		return "", fmt.Errorf("cannot tell whether the volume is mounted: %w: run the command again", readErr)
+	}
 	if err != nil {
 		return "", fmt.Errorf("the volume is not mounted: %w: see `controld why pod %s/%s`, and delete that pod before you choose another node", err, namespace, pod.Name)
 	}

@@ -18,7 +18,7 @@ func TestExemptSystemNamespaces_ChangesOnlyWebhooksThatCanBlockTripod(t *testing
 		},
 		{name: "Nodes", rule: `apiGroups: [""], resources: [nodes/status]`, selector: "matchLabels: {inject: a}", want: clusterWide},
 	} {
-		saved := parseObject(t, `{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration, metadata: {name: a},
+		saved := parseAsWritten(t, `{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration, metadata: {name: a},
 			webhooks: [{rules: [{`+c.rule+`}], namespaceSelector: {`+c.selector+`}}]}`)
 		step := &Step{Ref: refOf(saved), Action: Create, saved: saved.DeepCopy()}
 		new(importPlanner).exemptSystemNamespaces(step)

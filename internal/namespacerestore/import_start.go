@@ -81,8 +81,12 @@ func (c *Cluster) PlanStart(ctx context.Context, options StartOptions) (*StartPl
 		return nil, fmt.Errorf("list the imported namespaces: %w", err)
 	}
 	for _, name := range options.Namespaces {
-		if !slices.ContainsFunc(list.Items, func(o object) bool { return o.GetName() == name }) {
+		i := slices.IndexFunc(list.Items, func(o object) bool { return o.GetName() == name })
+		if i < 0 {
 			return nil, fmt.Errorf("namespace %q was not imported: check the name", name)
+		}
+		if list.Items[i].GetDeletionTimestamp() != nil {
+			return nil, fmt.Errorf("namespace %s is being deleted: wait until it is gone, and import it again", name)
 		}
 	}
 	plan := &StartPlan{Namespaces: []*Plan{}, options: options, stages: map[startStage][]*Step{}, dependents: map[objectKey]*object{}}
@@ -93,6 +97,14 @@ func (c *Cluster) PlanStart(ctx context.Context, options StartOptions) (*StartPl
 			if err := c.addToStart(ctx, plan, &namespace, seen); err != nil {
 				return nil, err
 			}
+		}
+	}
+	for i, namespace := range plan.held {
+		if importState(namespace) != stateHeld { // An interrupted start has created some objects, which may have changed since.
+			continue
+		}
+		if err := c.keepConflictingObjects(ctx, plan.Namespaces[i].Steps); err != nil {
+			return nil, err
 		}
 	}
 	if pattern, found := unmatchedPattern(slices.Collect(maps.Values(seen)), options.Exclude); found {
@@ -163,6 +175,25 @@ func (c *Cluster) addToStart(ctx context.Context, plan *StartPlan, namespace *ob
 	}
 	plan.Namespaces, plan.held = append(plan.Namespaces, &Plan{Namespace: name, Steps: steps}), append(plan.held, namespace)
 	return err
+}
+
+// keepConflictingObjects warns of each held object whose name another object has taken since the import.
+func (c *Cluster) keepConflictingObjects(ctx context.Context, steps []*Step) error {
+	return inParallel(ctx, c, "looking for existing objects", steps, func(ctx context.Context, s *Step) error {
+		if !s.writes() {
+			return nil
+		}
+		live, err := c.lookUp(ctx, s.saved)
+		if err != nil {
+			return fmt.Errorf("read %s: %w", s.Ref, err)
+		}
+		if live != nil && live.GetDeletionTimestamp() == nil && differsFrom(s.saved, live) {
+			s.live = live
+			s.omit(noteExists)
+			s.warn(warningDiffers)
+		}
+		return nil
+	})
 }
 
 // Check returns the reason why Start would refuse the plan. A dry run can still list the held objects.
@@ -256,17 +287,28 @@ func (c *Cluster) awaitBackends(ctx context.Context, s *Step, progress Progress)
 			continue
 		}
 		client := c.Client.Resource(discoveryv1.SchemeGroupVersion.WithResource("endpointslices")).Namespace(b.Namespace)
+		var readErr error
 		err := wait.PollUntilContextTimeout(ctx, time.Second, c.RetryFor, true, func(ctx context.Context) (bool, error) {
 			list, err := client.List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + b.Name})
+			if ctx.Err() != nil && s.Error != "" { // The last answer stands.
+				return false, nil
+			}
 			ready := err == nil && slices.ContainsFunc(list.Items, func(slice object) bool {
 				return slices.ContainsFunc(items(&slice, "endpoints"), func(e map[string]any) bool { return field(&object{Object: e}, "conditions", "ready") != false })
 			})
-			if !ready && s.Error == "" {
-				s.Error = fmt.Sprintf("Service %s has no ready pod", b.NamespacedName)
+			problem := fmt.Sprintf("Service %s has no ready pod", b.NamespacedName)
+			if readErr = err; err != nil {
+				problem = fmt.Sprintf("the endpoints of Service %s cannot be read", b.NamespacedName)
+			}
+			if !ready && s.Error != problem {
+				s.Error = problem
 				progress(s, true)
 			}
 			return ready, nil
 		})
+		if err != nil && readErr != nil {
+			return fmt.Errorf("%s was not created, because %s: %w", s.Ref, s.Error, readErr)
+		}
 		if err != nil {
 			return fmt.Errorf("%s was not created, because %s: fix its pods, or add --no-wait if they need that object", s.Ref, s.Error)
 		}
