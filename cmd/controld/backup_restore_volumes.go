@@ -69,7 +69,7 @@ func (r *volumeRestore) run(c *cobra.Command, f *flags, set string) (err error) 
 	switch {
 	case len(r.started) == 0, err != nil && cli.ExitCode(err) != cli.ExitDegraded:
 	case r.wait:
-		return cmp.Or(r.await(c), err)
+		return cmp.Or(r.await(c, admin), err)
 	case r.node == "":
 		c.PrintErrln("A local volume is filled when its pod is scheduled. `controld backup status` shows the progress.")
 	default:
@@ -248,17 +248,15 @@ func (r *volumeRestore) dumpSnapshot(ctx context.Context, w io.Writer) error {
 var errRestoreStopped = errors.New("the restore has stopped")
 
 // await returns when all started restores have ended, or one of them has stopped.
-func (r *volumeRestore) await(c *cobra.Command) error {
+func (r *volumeRestore) await(c *cobra.Command, daemon hostapi.Target) error {
 	lastAnswer := time.Now()
 	for watcher := cli.Watch(c.ErrOrStderr(), time.Second); watcher.Next(c.Context()); {
-		status, err := hostapi.Call(c.Context(), admin, sitebackup.StatusRoute, hostapi.None{})
-		state := ""
-		if err == nil {
-			state, err = r.describeRemaining(c.Context(), status.Restores)
-		}
+		state, err := r.readProgress(c.Context(), daemon)
 		switch {
-		case errors.Is(err, errRestoreStopped), err != nil && time.Since(lastAnswer) > restoreStatusTimeout:
+		case errors.Is(err, errRestoreStopped):
 			return err
+		case err != nil && time.Since(lastAnswer) > restoreStatusTimeout:
+			return fmt.Errorf("the restore may continue, but its progress cannot be read (%w): see `controld backup status`", err)
 		case err != nil:
 			watcher.ShowDetail(err.Error())
 		case state == "":
@@ -270,6 +268,16 @@ func (r *volumeRestore) await(c *cobra.Command) error {
 		}
 	}
 	return errors.New("interrupted, but the restore continues: see `controld backup status`, or run `controld backup cancel --restores`")
+}
+
+func (r *volumeRestore) readProgress(ctx context.Context, daemon hostapi.Target) (string, error) {
+	statusCtx, cancel := context.WithTimeout(ctx, backupPollTimeout)
+	defer cancel()
+	status, err := hostapi.Call(statusCtx, daemon, sitebackup.StatusRoute, hostapi.None{})
+	if err != nil {
+		return "", err
+	}
+	return r.describeRemaining(ctx, status.Restores)
 }
 
 // describeRemaining returns a progress line for the started restores, or "" if all their PVCs are bound.

@@ -51,6 +51,9 @@ func backupCreateCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("backup %s has finished, but its set cannot be read: %w", run.ID, err)
 			}
+			if set.State != sitebackup.Complete && len(run.Problems) == 0 {
+				run.Problems = []string{fmt.Sprintf("the set is %s: see `controld backup list %s`", set.State, set.ID)}
+			}
 			return errors.Join(cli.Print(c, set, func(w io.Writer) error { return printBackupSet(w, set) }), backupRunProblems("backup", run))
 		},
 	})
@@ -169,9 +172,9 @@ func awaitBackupRun(c *cobra.Command, kind string, run sitebackup.Run, lastRun f
 		case current.Phase == sitebackup.PhaseSucceeded:
 			return *current, nil
 		case current.Phase == sitebackup.PhaseCancelled:
-			return run, fmt.Errorf("the %s was cancelled", kind)
+			return run, fmt.Errorf("the %s was cancelled%s", kind, listBackupProblems(*current))
 		case current.Phase == sitebackup.PhaseFailed:
-			return run, fmt.Errorf("the %s failed: %s", kind, health.Printable(current.Error))
+			return run, fmt.Errorf("the %s failed: %s%s", kind, health.Printable(current.Error), listBackupProblems(*current))
 		default:
 			lastSeen = time.Now()
 			watch.Show(formatBackupProgress(current.Progress))
@@ -184,9 +187,15 @@ func backupRunProblems(kind string, run sitebackup.Run) error {
 	if len(run.Problems) == 0 {
 		return nil
 	}
+	count := cli.Plural(len(run.Problems), "problem")
+	return cli.Exit(cli.ExitDegraded, fmt.Errorf("the %s finished with %s:%s", kind, count, listBackupProblems(run)))
+}
+
+// listBackupProblems begins a new line for each problem of a run.
+func listBackupProblems(run sitebackup.Run) string {
 	var list strings.Builder
 	for _, problem := range run.Problems {
 		list.WriteString("\n  " + health.Printable(problem))
 	}
-	return cli.Exit(cli.ExitDegraded, fmt.Errorf("the %s finished with %s:%s", kind, cli.Plural(len(run.Problems), "problem"), &list))
+	return list.String()
 }
