@@ -144,7 +144,7 @@ func (p *importPlanner) explain(entry *LeftOutObject, claims map[string]*object)
 		entry.omitAsRoutine("the namespace of its PVC is left out")
 	case entry.Kind == kindVolume && claims[entry.Name] != nil:
 		p.explainBoundVolume(entry, claims[entry.Name])
-	case isControlPlaneBinding(o), p.isControlPlaneAccount(o):
+	case p.isControlPlaneBinding(o), p.isControlPlaneAccount(o):
 		entry.omit("Tripod has " + controlPlane + " built in")
 	case slices.Contains(passiveKinds, entry.Kind):
 		entry.omit(noteUnused)
@@ -211,14 +211,15 @@ func isCreatedByAPIServer(o *object) bool {
 }
 
 // isControlPlaneBinding reports whether a binding has a reserved name, and only the control plane's users as its subjects.
-func isControlPlaneBinding(o *object) bool {
+func (p *importPlanner) isControlPlaneBinding(o *object) bool {
 	if !isRoleBinding(o) || !hasAnyPrefix(o.GetName(), "system:", "kubeadm:", "tripod:") {
 		return false
 	}
 	return !slices.ContainsFunc(items(o, "subjects"), func(fields map[string]any) bool {
 		subject := &object{Object: fields}
 		if subject.GetKind() == kindAccount {
-			return text(subject, "namespace") != metav1.NamespaceSystem
+			account := p.old.get(metav1.NamespaceSystem, kindAccount, text(subject, "name"))
+			return text(subject, "namespace") != metav1.NamespaceSystem || account != nil && !p.isControlPlaneAccount(account)
 		}
 		name := text(subject, "name")
 		return !hasAnyPrefix(name, "system:", "kubeadm:", "kube-apiserver") || hasAnyPrefix(name, "system:serviceaccount", "system:authenticated")

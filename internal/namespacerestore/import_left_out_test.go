@@ -120,3 +120,15 @@ func TestWarnOfResidents_OnlyIfThePolicySelectsOne(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanImport_ReservedNameDoesNotHideTheBindingOfAnotherAccount(t *testing.T) {
+	const account = "{apiVersion: v1, kind: ServiceAccount, metadata: {name: audit, namespace: kube-system}}"
+	for name, wantWarning := range map[string]bool{"system:controller:audit": false, "system:audit": true} {
+		binding := `{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: "` + name + `"},
+			subjects: [{kind: ServiceAccount, namespace: kube-system, name: audit}]}`
+		got := newImportRig(t).report(t, account, binding)
+		if strings.Contains(got, name+"\n"+detailIndent+"warning:") != wantWarning {
+			t.Errorf("got %s, want a warning for %s: %t", got, name, wantWarning)
+		}
+	}
+}
