@@ -1,6 +1,7 @@
 package nodeprobe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/miekg/dns"
 	"github.com/vishvananda/netlink"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor/hostprobe"
@@ -111,7 +113,7 @@ func (p *Prober) findBlockedTraffic(ctx context.Context, dial dialFunc, targets 
 	}
 	for _, own := range targets.PodCIDRs {
 		for _, nodes := range sampleByLink(targets.Nodes, own.Addr().Is6()) {
-			probes = append(probes, func() string { return podNetworkFailure(ctx, dial, own, nodes) })
+			probes = append(probes, func() string { return podNetworkFailure(ctx, dial, own, nodes, targets.API) })
 		}
 	}
 	failures := health.Map(probes, func(probe func() string) string { return probe() })
@@ -128,13 +130,20 @@ func (p *Prober) findBlockedTraffic(ctx context.Context, dial dialFunc, targets 
 		strings.Join(failures, "; "), strings.Join(suspects, ", or "))}
 }
 
+// clusterDNSFailure ignores the content of an answer, for which no firewall is to blame.
 func (p *Prober) clusterDNSFailure(ctx context.Context, dial dialFunc) string {
-	for _, result := range p.probeClusterDNS(ctx, dial) {
-		if result.Warning != nil && result.Warning.Code == health.DNSLookupFailed {
-			return "pods get no answer from cluster DNS at " + result.Warning.Subject + ", UDP and TCP port 53"
-		}
+	if !p.cfg.APIService().IsValid() { // Without the Services, a resolver behind a cluster IP is unreachable anyway.
+		return ""
 	}
-	return ""
+	name := dns.Fqdn("kubernetes.default.svc." + p.cfg.Domain)
+	return cmp.Or(health.Map(p.cfg.Resolvers, func(server string) string {
+		for _, protocol := range []string{"udp", "tcp"} {
+			if _, err := exchange(ctx, dial, protocol, server, new(dns.Msg).SetQuestion(name, dns.TypeA)); err != nil {
+				return "pods get no answer from cluster DNS at " + server + ", UDP and TCP port 53"
+			}
+		}
+		return ""
+	})...)
 }
 
 // apiFailure ignores a peer that the host cannot reach either, which other checks report.
@@ -147,15 +156,20 @@ func apiFailure(ctx context.Context, dial dialFunc, targets FirewallTargets) str
 	return "pods cannot connect to the API at " + api.String()
 }
 
-// podNetworkFailure connects to an unused port on the pod bridges of other nodes, whose refusal proves the path. A result
-// counts only if all of those that run are silent, and this node's own bridge is not: the hosts' firewall may hide that
-// port from pods on purpose.
-func podNetworkFailure(ctx context.Context, dial dialFunc, own netip.Prefix, nodes []OtherNode) string {
-	cidrs := []netip.Prefix{own}
+// podNetworkFailure connects to the pod bridges of other nodes, where a refusal also proves the path. A result counts only
+// if all of those that run are silent, and an unused port of this node's own bridge is not: the hosts' firewall may hide
+// such ports from pods on purpose. It may do so only for the pods of other nodes, so the ports of the API and of the
+// kubelet API are tried there too.
+func podNetworkFailure(ctx context.Context, dial dialFunc, own netip.Prefix, nodes []OtherNode, api netip.AddrPort) string {
+	targets := []netip.AddrPort{netip.AddrPortFrom(bridgeAddress(own), probePort)}
 	for _, node := range nodes {
-		cidrs = append(cidrs, node.PodCIDR)
+		bridge := bridgeAddress(node.PodCIDR)
+		targets = append(targets, netip.AddrPortFrom(bridge, probePort), netip.AddrPortFrom(bridge, node.API.Port()))
+		if api.IsValid() {
+			targets = append(targets, netip.AddrPortFrom(bridge, api.Port()))
+		}
 	}
-	answered := health.Map(cidrs, func(cidr netip.Prefix) bool { return bridgeAnswers(ctx, dial, cidr) })
+	answered := health.Map(targets, func(target netip.AddrPort) bool { return acceptsOrRefuses(ctx, dial, target) })
 	if !answered[0] || slices.Contains(answered[1:], true) {
 		return ""
 	}
@@ -168,9 +182,9 @@ func podNetworkFailure(ctx context.Context, dial dialFunc, own netip.Prefix, nod
 
 func bridgeAddress(podCIDR netip.Prefix) netip.Addr { return podCIDR.Masked().Addr().Next() }
 
-func bridgeAnswers(ctx context.Context, dial dialFunc, podCIDR netip.Prefix) bool {
+func acceptsOrRefuses(ctx context.Context, dial dialFunc, target netip.AddrPort) bool {
 	err := hostprobe.Retry(ctx, func(ctx context.Context) error {
-		conn, err := dial(ctx, "tcp", netip.AddrPortFrom(bridgeAddress(podCIDR), probePort).String())
+		conn, err := dial(ctx, "tcp", target.String())
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return nil
 		}

@@ -90,6 +90,8 @@ func TestBlockedTraffic_NamesOnlyRulesThatBreakWhatPodsNeed(t *testing.T) {
 			want: []string{"10.244.1.0/24 on b", "is the rule `iptables-legacy -t raw -A OUTPUT -d 10.244.1.0/24 -j DROP`:"}},
 		{name: "UnrelatedPort", firewall: nftInputRule("tcp dport 25 drop")},
 		{name: "PodsReachOnlyWhatTheyNeed", firewall: nftInputRule("ct state established accept; th dport { 53, 6443 } accept; " + fromPods + "drop")},
+		{name: "OtherNodeOpensOnlyTheAPI", firewall: nftInputRule("ip daddr " + otherBridgeIP + " tcp dport != 6443 drop")},
+		{name: "OtherNodeOpensOnlyTheKubeletAPI", firewall: nftInputRule("ip daddr " + otherBridgeIP + " tcp dport != 10250 drop")},
 		{name: "PeerIsDown", firewall: nftInputRule("tcp dport 25 drop") + "; ip address delete " + peerIP + "/32 dev lo"},
 		{name: "NodeIsDown", firewall: nftInputRule("ip daddr { " + otherNodeIP + ", " + otherBridgeIP + " } drop")},
 	} {
@@ -109,6 +111,19 @@ func TestBlockedTraffic_NamesOnlyRulesThatBreakWhatPodsNeed(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestBlockedTraffic_BlamesNoRuleForAWrongDNSAnswer(t *testing.T) {
+	prerequisite.Programs(t, "nft")
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	prober, targets := serveFirewallTargets(t)
+	prober.cfg.APIService = func() netip.AddrPort { return netip.MustParseAddrPort("10.97.0.1:443") }
+	runShell(t, nftInputRule("tcp dport 25 drop"))
+	if got := prober.findBlockedTraffic(t.Context(), dialAsPod, targets, prober.readFirewall(t.Context())); len(got) > 0 {
+		t.Errorf("got %v, want no warning", got)
 	}
 }
 
