@@ -32,6 +32,9 @@ func (a *Agent) Pressures() []string { return a.node.Pressures() }
 // Node returns the whole Node as the API last reported it. It has no UID before it is registered, and must not be modified.
 func (a *Agent) Node() *v1.Node { return a.node.Node() }
 
+// SetCriticalProblem publishes a problem in the Node's Ready condition, which stays true. An empty message withdraws it.
+func (a *Agent) SetCriticalProblem(message string) { a.node.SetCriticalProblem(message) }
+
 // ImageDirs returns the runtime's image directories. It is empty until the runtime has reported them.
 func (a *Agent) ImageDirs() []string { return a.node.ImageDirs() }
 

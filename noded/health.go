@@ -91,6 +91,7 @@ func (h *healthChecker) checkComponents() Status {
 	started := time.Now()
 	s := h.status()
 	s.Health = h.tracker.Update(componentChecks, started, mergeWarnings(s.componentWarnings(started), h.featureWarnings()))
+	h.agent.SetCriticalProblem(criticalProblem(s.Health, started))
 	return s
 }
 

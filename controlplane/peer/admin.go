@@ -128,6 +128,8 @@ type NodeStatus struct {
 	// Short is what the node runs short of, by the name of its condition (DiskPressure,
 	// MemoryPressure, PIDPressure), with the node's words.
 	Short map[string]string `json:"short,omitempty"`
+	// CriticalProblem is a Ready node's own description of a critical warning, with its code.
+	CriticalProblem string `json:"criticalProblem,omitempty"`
 	// NoServingCertificate is set if the node is Ready but has no valid certificate for logs and exec.
 	NoServingCertificate bool `json:"noServingCertificate,omitempty"`
 	// Unreachable holds the address and the error if the node is Ready but no peer can connect to its kubelet API.

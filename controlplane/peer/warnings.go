@@ -133,6 +133,9 @@ func (n NodeStatus) warnings() (w []health.Warning) {
 	if n.Reason == "PodSandboxUnavailable" { // kubenode has the constant, but would link in the Kubernetes API types.
 		w = append(w, health.Newf(health.PodSandboxUnavailable, n.Name, "node %s keeps its running pods, but cannot start new ones: see `noded status` there", n.Name))
 	}
+	if n.CriticalProblem != "" && n.Ready == "True" {
+		w = append(w, health.Newf(health.NodeCriticalProblem, n.Name, "node %s reports %s", n.Name, n.CriticalProblem))
+	}
 	if n.NoServingCertificate {
 		w = append(w, health.Newf(health.ServingCertificateInvalid, n.Name, "node %s has no valid serving certificate, so kubectl logs and exec fail there: see `kubectl get csr` and the leader's journal", n.Name))
 	}

@@ -99,6 +99,8 @@ type Manager struct {
 	ref    *metav1.OwnerReference
 	kick   chan struct{}
 
+	criticalProblem string // see SetCriticalProblem
+
 	short   map[v1.NodeConditionType]map[shortageID]time.Time // since when
 	pressed map[v1.NodeConditionType]pressureObservation
 

@@ -9,6 +9,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // notReadyGracePeriod is how long a Ready node may fail its checks before it reports NotReady, as in kubelet. NotReady removes
@@ -78,4 +80,30 @@ func (m *Manager) checkReady(st *runtimeapi.StatusResponse, err error) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// SetCriticalProblem makes the Ready condition describe a problem that does not keep pods from running, so that the
+// peers can report it. An empty message withdraws it.
+func (m *Manager) SetCriticalProblem(message string) {
+	m.mu.Lock()
+	changed := (m.criticalProblem == "") != (message == "") // Another text waits for the next periodic update.
+	m.criticalProblem = message
+	m.mu.Unlock()
+	if changed {
+		m.Kick()
+	}
+}
+
+// qualifyReady gives a true Ready condition the reason why the node is not fully healthy, if there is one.
+func (m *Manager) qualifyReady(ready *v1.NodeCondition, sandboxErr error) {
+	m.mu.Lock()
+	problem := m.criticalProblem
+	m.mu.Unlock()
+	switch {
+	case ready.Status != v1.ConditionTrue:
+	case sandboxErr != nil:
+		ready.Reason, ready.Message = kubenode.ReasonSandboxUnavailable, sandboxErr.Error()
+	case problem != "":
+		ready.Reason, ready.Message = kubenode.ReasonCriticalProblem, problem
+	}
 }

@@ -124,6 +124,21 @@ func TestReadiness_SandboxFaultSparesRunningPods(t *testing.T) {
 	}
 }
 
+func TestReadiness_CarriesACriticalProblem(t *testing.T) {
+	m, n := manager(t, fake.NewClientset(), &runtimeFake{}, nil), &v1.Node{}
+	m.SetCriticalProblem("cluster-dns-failing: down")
+	m.status(t.Context(), n)
+	got := kubenode.ReadyCondition(n)
+	if got.Status != v1.ConditionTrue || got.Reason != kubenode.ReasonCriticalProblem || got.Message != "cluster-dns-failing: down" {
+		t.Errorf("got %+v, want a true condition with the problem", got)
+	}
+	m.SetCriticalProblem("")
+	m.status(t.Context(), n)
+	if got := kubenode.ReadyCondition(n); got.Reason != "KubeletReady" {
+		t.Errorf("got %+v after the repair, want KubeletReady", got)
+	}
+}
+
 // A Node that is deleted during a status update is registered again without extra delay.
 func TestStatusUpdate_ReregistersDeletedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

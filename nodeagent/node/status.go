@@ -19,7 +19,6 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/internal/host/cpus"
-	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 
@@ -110,9 +109,7 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 		checkErr = errors.Join(checkErr, sandboxErr)
 	}
 	m.conditions(s, m.readyConditionError(condition(s, v1.NodeReady), booted, checkStart, checkErr))
-	if c := condition(s, v1.NodeReady); sandboxErr != nil && c.Status == v1.ConditionTrue {
-		c.Reason, c.Message = kubenode.ReasonSandboxUnavailable, sandboxErr.Error()
-	}
+	m.qualifyReady(condition(s, v1.NodeReady), sandboxErr)
 }
 
 func hostname(fallback string) string {

@@ -8,6 +8,12 @@ var (
 		NextStep: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there.",
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-node-is-notready",
 	})
+	NodeCriticalProblem = define(Definition{
+		Code: "node-critical-problem", Severity: SeverityCritical,
+		Title:    "A Ready node has a critical problem",
+		NextStep: "Run `noded status` on that node.",
+		Page:     "operate/monitoring.md#node-status",
+	})
 	NodePressure = define(Definition{
 		Code: "node-pressure", Severity: SeverityWarning, Alert: "TripodNodeUnderPressure",
 		Title:    "A node is short of disk space, memory or process IDs",

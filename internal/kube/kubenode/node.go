@@ -11,6 +11,10 @@ const PeerLabel = corev1.LabelNamespaceNodeRestriction + "/tripod-peer"
 // Unlike a separate condition, a reason cannot outlast a rollback of noded.
 const ReasonSandboxUnavailable = "PodSandboxUnavailable"
 
+// ReasonCriticalProblem is the reason of a true Ready condition while a node has another critical warning, such as
+// failing Service rules. The condition's message describes it.
+const ReasonCriticalProblem = "CriticalProblem"
+
 // ReadyCondition returns the Ready condition, or the zero value if the Node is nil or has never reported.
 func ReadyCondition(node *corev1.Node) corev1.NodeCondition {
 	if node != nil {

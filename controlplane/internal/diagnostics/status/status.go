@@ -4,6 +4,7 @@ package status
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -192,6 +193,9 @@ func nodeStatus(n *corev1.Node) peer.NodeStatus {
 	s.Ready, s.Reason = nodeReady(n)
 	if s.Ready != string(corev1.ConditionTrue) {
 		s.NotReadySince = kubenode.ReadyCondition(n).LastTransitionTime.UTC()
+	}
+	if s.Reason == kubenode.ReasonCriticalProblem {
+		s.CriticalProblem = fmt.Sprintf("%.1200s", kubenode.ReadyCondition(n).Message)
 	}
 	s.Short = nodeShort(n)
 	s.SwitchedOff = machine.OffOnPurpose(n)
