@@ -14,6 +14,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/sitebackup"
+	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
 const listVolumesTimeout = 10 * time.Second
@@ -38,6 +42,52 @@ func (r *volumeRestore) listVolumes(ctx context.Context, node string) ([]disks.V
 		return nil, err
 	}
 	return list.Volumes, nil
+}
+
+// checkNode fails unless the node that --node names can fill a volume now.
+func (r *volumeRestore) checkNode(ctx context.Context) error {
+	node, err := r.client.CoreV1().Nodes().Get(ctx, r.node, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	if !kubenode.IsReady(node) {
+		return fmt.Errorf("node %s is not ready", r.node)
+	}
+	return nil
+}
+
+// announceOtherSets says where the data is of each requested PVC whose backup has failed in the chosen set. After the
+// loss of a host, the latest set lacks just the volumes that are needed.
+func (r *volumeRestore) announceOtherSets(c *cobra.Command) {
+	failed := slices.DeleteFunc(slices.Clone(r.set.Volumes), func(v sitebackup.Volume) bool {
+		return v.Outcome != sitebackup.Failed || v.Namespace != r.objects.source.namespace || r.from != "" && v.Name != r.from
+	})
+	if len(failed) == 0 {
+		return
+	}
+	list, err := hostapi.Call(c.Context(), admin, sitebackup.ListRoute, hostapi.None{})
+	if err != nil {
+		c.PrintErrf("warning: cannot search the other sets for the data that this one lacks: %v\n", err)
+		return
+	}
+	for _, v := range failed {
+		if id := newestSetWithData(list.Sets, v.Claim); id != "" {
+			c.PrintErrf("This set lacks the data of PVC %s. The newest set that has it is %s.\n", v.Key(), id)
+		} else {
+			c.PrintErrf("This set lacks the data of PVC %s, and no undamaged set has it.\n", v.Key())
+		}
+	}
+}
+
+// newestSetWithData returns the ID of the newest undamaged set that has saved a PVC, or "".
+func newestSetWithData(sets []sitebackup.SetInfo, claim sitebackup.Claim) string {
+	var newest sitebackup.SetInfo
+	for _, set := range sets {
+		if _, err := restoreclaim.SavedVolume(set.Set, claim); err == nil && len(set.Damage) == 0 && set.Started.After(newest.Started) {
+			newest = set
+		}
+	}
+	return newest.ID
 }
 
 // missingVolumeCheck returns a function that fails unless a local PV's node confirms that it has the volume. It asks each

@@ -6,13 +6,16 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 func TestMissingVolumeCheck_OnlyTheNodesConfirmationCounts(t *testing.T) {
@@ -50,5 +53,37 @@ func TestMissingVolumeCheck_OnlyTheNodesConfirmationCounts(t *testing.T) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
 		})
+	}
+}
+
+func TestNewestSetWithData_SkipsFailedAndDamagedSets(t *testing.T) {
+	claim := sitebackup.Claim{Namespace: "shop", Name: "data"}
+	set := func(id string, day int, outcome sitebackup.Outcome, damage map[string]string) sitebackup.SetInfo {
+		volume := sitebackup.Volume{Claim: claim, VolumeResult: sitebackup.VolumeResult{Outcome: outcome}}
+		started := time.Date(2027, 1, day, 0, 0, 0, 0, time.UTC)
+		return sitebackup.SetInfo{Set: sitebackup.Set{ID: id, Started: started, Volumes: []sitebackup.Volume{volume}}, Damage: damage}
+	}
+	sets := []sitebackup.SetInfo{
+		set("failed", 4, sitebackup.Failed, nil),
+		set("damaged", 3, sitebackup.Saved, map[string]string{"shop": "a pack is missing"}),
+		set("good", 2, sitebackup.Saved, nil),
+		set("older", 1, sitebackup.Saved, nil),
+	}
+	if got := newestSetWithData(sets, claim); got != "good" {
+		t.Errorf("got %q, want good", got)
+	}
+	if got := newestSetWithData(sets[:2], claim); got != "" {
+		t.Errorf("got %q, want no set", got)
+	}
+}
+
+func TestCheckNode_RefusesANodeThatIsNotReady(t *testing.T) {
+	for _, status := range []corev1.ConditionStatus{corev1.ConditionTrue, corev1.ConditionFalse, corev1.ConditionUnknown} {
+		node := &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}}}
+		node.Name = "a"
+		restore := volumeRestore{client: fake.NewClientset(node), node: "a"}
+		if err := restore.checkNode(t.Context()); (err == nil) != (status == corev1.ConditionTrue) {
+			t.Errorf("Ready is %s: got the error %v", status, err)
+		}
 	}
 }

@@ -57,10 +57,11 @@ func (r *volumeRestore) run(c *cobra.Command, f *flags, set string) (err error) 
 		return err
 	}
 	if r.node != "" {
-		if _, err := r.client.CoreV1().Nodes().Get(c.Context(), r.node, metav1.GetOptions{}); err != nil {
-			return fmt.Errorf("--node: %w: choose one from `kubectl get nodes`", err)
+		if err := r.checkNode(c.Context()); err != nil {
+			return fmt.Errorf("--node: %w: choose a Ready one from `kubectl get nodes`", err)
 		}
 	}
+	r.announceOtherSets(c)
 	if r.from != "" {
 		err = r.restoreClaim(c)
 	} else {

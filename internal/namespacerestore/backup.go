@@ -12,7 +12,11 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
-const keepsData = "it keeps its current data: to get the data of the backup, restore it with --pvc and --to"
+// The notes of the PVCs that depend on an existing volume.
+const (
+	keepsData        = "it keeps its current data: to get the data of the backup, restore it with --pvc and --to"
+	keepsUnsavedData = "it keeps its current data, which this backup lacks"
+)
 
 // restoreToken is restoreclaim.Token for any object.
 func restoreToken(o *object) string {
@@ -31,7 +35,7 @@ func (p *Plan) UseBackup(set sitebackup.Set, saved, live *State, options Options
 			continue
 		}
 		hasData, step := source.Outcome == sitebackup.Saved, p.step(ref)
-		if step == nil && !hasData {
+		if step == nil && !hasData && source.Outcome != sitebackup.Failed {
 			continue
 		}
 		if step == nil {
@@ -47,6 +51,8 @@ func (p *Plan) UseBackup(set sitebackup.Set, saved, live *State, options Options
 			if step.Note = appendClause(step.Note, keepsData); restoreToken(step.live) != "" {
 				step.Warning = "" // An earlier restore has replaced its volume on purpose.
 			}
+		case source.Outcome == sitebackup.Failed && step.Action != Skip && step.usesExistingVolume():
+			step.note(keepsUnsavedData)
 		case step.Action != Create, volumeName(claim) == "", volumeName(step.toCreate) != "":
 		case source.Outcome == sitebackup.Excluded, source.Outcome == sitebackup.Unsupported:
 			step.warn("the backup left it out as %s", source.Outcome)
@@ -64,8 +70,13 @@ func (p *Plan) UseBackup(set sitebackup.Set, saved, live *State, options Options
 // only if it has no doubt that the volume exists. Its error says what is wrong, and what to do if the data is not lost.
 func (p *Plan) WarnAboutMissingVolumes(live *State, check func(*corev1.PersistentVolume) error) {
 	for _, step := range p.Steps {
-		if !strings.Contains(step.Note, keepsData) || step.live == nil && step.volume == nil {
+		isSaved := strings.Contains(step.Note, keepsData)
+		if !isSaved && !strings.Contains(step.Note, keepsUnsavedData) || step.live == nil && step.volume == nil {
 			continue
+		}
+		again := "repeat the restore"
+		if !isSaved {
+			again = "restore it with --pvc from another set, since this one lacks its data"
 		}
 		pv := step.volume
 		if step.live != nil {
@@ -75,16 +86,20 @@ func (p *Plan) WarnAboutMissingVolumes(live *State, check func(*corev1.Persisten
 		case pv != nil:
 			if err := check(pv); err != nil {
 				step.Note = ""
-				step.warn("%v; if the data is lost, delete the PVC, its pods and PersistentVolume %s, and repeat the restore", err, pv.Name)
+				step.warn("%v; if the data is lost, delete the PVC, its pods and PersistentVolume %s, and %s", err, pv.Name, again)
 			}
 		case volumeName(step.live) == "":
 			step.Note = ""
-			step.warn("it has no volume, and is not filled from the backup: delete the PVC and its pods, and repeat the restore")
+			step.warn("it has no volume, and is not filled from the backup: delete the PVC and its pods, and %s", again)
 		default:
 			step.Note = ""
-			step.warn("its PersistentVolume %s is missing: if the data is lost, delete the PVC and its pods, and repeat the restore", volumeName(step.live))
+			step.warn("its PersistentVolume %s is missing: if the data is lost, delete the PVC and its pods, and %s", volumeName(step.live), again)
 		}
 	}
+}
+
+func (s *Step) usesExistingVolume() bool {
+	return s.volume != nil || s.live != nil && volumeName(s.live) != ""
 }
 
 // bindsRetainedVolume is false for a volume that is about to be deleted. It is also false for another volume that was

@@ -58,21 +58,37 @@ func TestUseBackup_DecidesForEachPVC(t *testing.T) {
 	}
 }
 
+// A PVC that depends on its old volume gets a warning unless that volume is known to exist, whatever the set has of it.
 func TestUseBackup_WarnsAboutMissingVolume(t *testing.T) {
-	for _, missing := range []bool{false, true} {
-		state, plan := stateOf(t, shop, boundClaim, volumeFor("data", "Delete")), &Plan{}
-		set := sitebackup.Set{Volumes: []sitebackup.Volume{{UID: "old", VolumeResult: sitebackup.VolumeResult{Outcome: sitebackup.Saved}}}}
-		if _, err := plan.UseBackup(set, state, state, Options{}); err != nil {
-			t.Fatal(err)
-		}
-		plan.WarnAboutMissingVolumes(state, func(*corev1.PersistentVolume) error {
-			if missing {
-				return errors.New("its node is gone")
+	for name, c := range map[string]struct {
+		outcome sitebackup.Outcome
+		live    []string
+		advice  string
+	}{
+		"saved, unchanged":      {outcome: sitebackup.Saved, live: []string{boundClaim, volumeFor("data", "Delete")}, advice: "repeat the restore"},
+		"saved, PVC deleted":    {outcome: sitebackup.Saved, live: []string{volumeFor("data", "Retain")}, advice: "repeat the restore"},
+		"failed, unchanged":     {outcome: sitebackup.Failed, live: []string{boundClaim, volumeFor("data", "Delete")}, advice: "another set"},
+		"failed, PVC deleted":   {outcome: sitebackup.Failed, live: []string{volumeFor("data", "Retain")}, advice: "another set"},
+		"failed, being deleted": {outcome: sitebackup.Failed, live: []string{volumeFor("data", "Delete")}, advice: "another set"},
+	} {
+		for _, fault := range []error{nil, errors.New("its node is gone")} {
+			saved, live := stateOf(t, shop, boundClaim, volumeFor("data", "Delete")), stateOf(t, append(c.live, shop)...)
+			plan, err := NewPlan(saved, live, Options{})
+			if err != nil {
+				t.Fatal(err)
 			}
-			return nil
-		})
-		if step := plan.Steps[0]; strings.Contains(step.Warning, "delete the PVC") != missing || (step.Note == "") != missing {
-			t.Errorf("missing=%v: got warning %q and note %q", missing, step.Warning, step.Note)
+			set := sitebackup.Set{Volumes: []sitebackup.Volume{{UID: "old", VolumeResult: sitebackup.VolumeResult{Outcome: c.outcome}}}}
+			if _, err := plan.UseBackup(set, saved, live, Options{}); err != nil {
+				t.Fatal(err)
+			}
+			plan.WarnAboutMissingVolumes(live, func(*corev1.PersistentVolume) error { return fault })
+			step := plan.step(Ref{kindClaim, "data"})
+			if step == nil {
+				t.Fatalf("%s: the plan has no step for the PVC", name)
+			}
+			if isMissing := fault != nil; strings.Contains(step.Warning, c.advice) != isMissing || (step.Note == "") != isMissing {
+				t.Errorf("%s, %v: got warning %q and note %q", name, fault, step.Warning, step.Note)
+			}
 		}
 	}
 }

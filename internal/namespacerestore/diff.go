@@ -77,6 +77,10 @@ func Compare(saved, live *State) []Difference {
 func changedFields(saved, live *object) []FieldChange {
 	var changes []FieldChange
 	walkDifferences("", manifest(saved).Object, manifest(live).Object, func(path string, was, is any) {
+		if refOf(saved).Kind == kindService && strings.HasPrefix(path, ".spec.clusterIP") { // A manifest omits allocated addresses.
+			name := strings.TrimPrefix(path, ".spec.")
+			was, is = field(saved, "spec", name), field(live, "spec", name)
+		}
 		// kubectl's annotation repeats the whole object.
 		hide := refOf(saved).Kind == kindSecret || strings.HasSuffix(path, corev1.LastAppliedConfigAnnotation)
 		changes = append(changes, FieldChange{Path: strings.TrimPrefix(path, "."), Snapshot: formatValue(was, hide), Current: formatValue(is, hide)})

@@ -136,7 +136,7 @@ func (in inventory) classify(claim *corev1.PersistentVolumeClaim) *volume {
 	case !bound && (claim.Status.Phase == corev1.ClaimBound || claim.Status.Phase == corev1.ClaimLost):
 		v.leaveOut(sitebackup.Failed, "the PVC has lost its PV: restore or delete the PVC")
 	case !bound && restoreclaim.Token(claim) != "": // Only an older set has its data, and retention may delete that set first.
-		v.leaveOut(sitebackup.Failed, "the PVC is waiting for a restore: finish the restore (without a pod, it needs --node), or delete the PVC")
+		v.leaveOut(sitebackup.Failed, "the PVC was waiting for a restore: let that finish (without a pod, it needs --node), and run `controld backup create`")
 		v.lacksData = restoreclaim.Token(claim) == restoreclaim.MissingData
 	case !bound:
 		v.leaveOut(sitebackup.Unbound, "the PVC has no volume yet")
