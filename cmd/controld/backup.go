@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -177,6 +178,13 @@ func backupDeleteCommand() *cobra.Command {
 			}
 			set, err := catalog.Select(sets, args[0]) // A set that is created during the prompt must not become the target.
 			if err != nil {
+				return err
+			}
+			status, err := hostapi.Call(c.Context(), admin, sitebackup.StatusRoute, hostapi.None{})
+			if err != nil {
+				return err
+			}
+			if err := sitebackup.CheckUnneeded(set.ID, slices.Values(status.Restores)); err != nil { // A dry run must show the refusal too.
 				return err
 			}
 			remaining := 0

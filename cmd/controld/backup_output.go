@@ -91,7 +91,11 @@ func printBackupSet(w io.Writer, s sitebackup.SetInfo) error {
 		if v.Outcome == sitebackup.Saved {
 			method, size, pause = string(v.Method), formatBackupSize(v.Data.Bytes), fmt.Sprintf("%.2fs", v.PauseSeconds)
 		}
-		printBackupRow(t, v.Key(), string(v.Outcome), method, size, pause, v.Reason)
+		outcome := string(v.Outcome)
+		if v.Outcome == sitebackup.Saved && s.Damage[v.Data.Repository] != "" {
+			outcome, v.Reason = "damaged", "see "+v.Data.Repository+" below"
+		}
+		printBackupRow(t, v.Key(), outcome, method, size, pause, v.Reason)
 	}
 	for _, name := range s.MissingSupply {
 		printBackupRow(t, "The supply item "+name+" is missing.")
@@ -132,6 +136,9 @@ func printBackupStatus(w io.Writer, s sitebackup.Status) error {
 		fmt.Fprintln(t, "\nRESTORE OF PVC\tSET\tPHASE\tPROGRESS\tERROR")
 	}
 	for _, r := range s.Restores {
+		if r.Phase == sitebackup.PhaseRunning && r.Error != "" {
+			r.Error = "in the previous attempt: " + strings.TrimSuffix(r.Error, "; retrying")
+		}
 		printBackupRow(t, r.Key(), cmp.Or(r.Set, "-"), string(r.Phase), cmp.Or(formatBackupProgress(r.Progress), "-"), r.Error)
 	}
 	return t.Flush()

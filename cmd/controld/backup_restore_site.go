@@ -150,19 +150,20 @@ func (r *siteRestore) finish(c *cobra.Command) error {
 	if !endRestoredUpgrade(ctx, c) {
 		result.Incomplete = true
 	}
+	ownerStep := ""
 	if path := cfg.BackupDirectory.Path; path != "" && !belongsToControld(filepath.Join(path, sitebackup.RootDir)) {
-		c.PrintErrf("warning: the backups belong to another user ID than controld has on this host: run `chown -R controld: %s`\n", path)
+		ownerStep = fmt.Sprintf("  First, let controld read the backups, which belong to another user ID: chown -R controld: %s\n", path)
 	}
 	fmt.Fprintf(cli.ProgressWriter(c), `
 Next steps:
-  1. Copy the settings that you need, such as storage pools, from the old hosts' files in
+%s  1. Copy the settings that you need, such as storage pools, from the old hosts' files in
      %s. They are not applied.
   2. Join the peers and nodes, and set the nodes' labels and taints. Each peer needs the backup settings.
   3. Update AddressPools and workloads that name old addresses or hosts.
   4. Follow the restore of the volumes with: controld backup status
   5. Resume backups with: controld backup init --recovery-key FILE --take-over
 
-`, filepath.Join(cfg.StateDir, sitebackup.RestoredHostsDir))
+`, ownerStep, filepath.Join(cfg.StateDir, sitebackup.RestoredHostsDir))
 	return printClusterRestore(ctx, c, result, true)
 }
 

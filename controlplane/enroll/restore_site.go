@@ -31,6 +31,7 @@ func (o *RestoreOptions) replaceHosts(ctx context.Context, s *store.Store, keys 
 		}
 	}
 	printList("These PVCs are filled from the backup when their pods are scheduled", volumes.Filled)
+	printList("warning: these PVCs were waiting for a restore, and get the older data of that set", volumes.Resumed)
 	printList("warning: these PVCs were excluded from the backup, and get new volumes without their data", volumes.Empty)
 	printList("warning: the set lacks the data of these PVCs. They stay Pending until you restore them from another set with --pvc", volumes.Pending)
 	printList("warning: these PVCs keep their PersistentVolumes, and are not filled from the backup", volumes.External)

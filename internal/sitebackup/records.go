@@ -1,6 +1,10 @@
 package sitebackup
 
-import "time"
+import (
+	"fmt"
+	"iter"
+	"time"
+)
 
 // Keys in the replicated store.
 const (
@@ -113,4 +117,14 @@ type Status struct {
 	State
 	Volumes  []VolumeStatus `json:"volumes"`
 	Restores []Restore      `json:"restores"`
+}
+
+// CheckUnneeded returns an error if one of the restores needs the set with the given ID.
+func CheckUnneeded(set string, restores iter.Seq[Restore]) error {
+	for r := range restores {
+		if r.Set == set {
+			return fmt.Errorf("PVC %s has yet to be restored from set %s: finish that restore, or delete the PVC", r.Key(), set)
+		}
+	}
+	return nil
 }

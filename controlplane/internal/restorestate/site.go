@@ -33,6 +33,8 @@ const volumeSnapshotPrefix = "/registry/snapshot.storage.k8s.io/volumesnapshots/
 // SiteVolumes says what happens to the PVCs, which it names as NAMESPACE/NAME.
 type SiteVolumes struct {
 	Filled []string
+	// Resumed PVCs were waiting for the data of an earlier set, whose ID follows the name.
+	Resumed []string
 	// Empty PVCs were excluded from the backup. Pending ones should have been in it.
 	Empty, Pending []string
 	// External PVCs keep their PVs, whose volumes were not on the old hosts.
@@ -137,17 +139,14 @@ func (a *siteAmender) amendClaim(ctx context.Context, kv *mvccpb.KeyValue) error
 		return deleteKey(a.state, kv.Key)
 	case source.Outcome == sitebackup.Saved:
 		r := sitebackup.Restore{Claim: name, Token: strings.ToLower(rand.Text()), Set: a.set.ID, Source: source, Phase: sitebackup.PhaseWaiting}
-		record, err := json.Marshal(r)
-		if err == nil {
-			err = put(a.state, []byte(sitebackup.RestoresPrefix+name.Key()), record)
-		}
-		if err != nil {
+		if err := a.recordRestore(r); err != nil {
 			return err
 		}
 		restoreclaim.SetSource(claim, r.Token, "")
 		a.volumes.Filled = append(a.volumes.Filled, name.Key())
 	case claim.Spec.VolumeName == "": // If it was being restored, its record is in the snapshot.
 		delete(claim.Annotations, storagevolume.AnnSelectedNode)
+		a.listUnfinishedRestore(name, restoreclaim.Token(claim))
 	case source.Outcome == sitebackup.Excluded:
 		restoreclaim.Unbind(claim)
 		claim.Spec.DataSource, claim.Spec.DataSourceRef = nil, nil // It could wait forever for a source that is gone.
@@ -159,4 +158,36 @@ func (a *siteAmender) amendClaim(ctx context.Context, kv *mvccpb.KeyValue) error
 	// The PVC keeps its UID, so its new volume would otherwise have the name of the old one, which a reused disk still holds.
 	metav1.SetMetaDataAnnotation(&claim.ObjectMeta, restoreclaim.AttemptAnnotation, strconv.FormatInt(time.Now().Unix(), 10))
 	return a.putObject(ctx, a.state, claimResource, kv, claim)
+}
+
+// recordRestore stores a restore, and the backup status of its PVC. The snapshot's own status is older than the set.
+func (a *siteAmender) recordRestore(r sitebackup.Restore) error {
+	restore, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	status, err := json.Marshal(sitebackup.VolumeStatus{
+		Claim: r.Claim, UID: r.Source.UID, Outcome: sitebackup.Saved, Method: r.Source.Method, LastGoodSet: a.set.ID, LastGood: a.set.Started,
+	})
+	if err != nil {
+		return err
+	}
+	if err := put(a.state, []byte(sitebackup.RestoresPrefix+r.Key()), restore); err != nil {
+		return err
+	}
+	return put(a.state, []byte(sitebackup.VolumesPrefix+r.Key()), status)
+}
+
+// listUnfinishedRestore reports an unbound PVC that was waiting for a restore. token is empty if it was not.
+func (a *siteAmender) listUnfinishedRestore(name sitebackup.Claim, token string) {
+	if token == "" {
+		return
+	}
+	var r sitebackup.Restore
+	kv := getKey(a.state, sitebackup.RestoresPrefix+name.Key())
+	if kv == nil || json.Unmarshal(kv.Value, &r) != nil || r.Token != token {
+		a.volumes.Pending = append(a.volumes.Pending, name.Key())
+		return
+	}
+	a.volumes.Resumed = append(a.volumes.Resumed, name.Key()+" from set "+r.Set)
 }

@@ -35,12 +35,16 @@ func TestReplaceHosts_DecidesForEachPVC(t *testing.T) {
 	}
 	s := newStoreWithValues(t, values)
 	got, err := ReplaceHosts(t.Context(), s, set, Keyring{})
-	if want := "{[shop/saved] [shop/excluded] [shop/failed] [shop/unsupported] false}"; err != nil || fmt.Sprint(got) != want || !hasKey(s, volumePrefix+"unsupported") {
+	if want := "{[shop/saved] [] [shop/excluded] [shop/failed] [shop/unsupported] false}"; err != nil || fmt.Sprint(got) != want || !hasKey(s, volumePrefix+"unsupported") {
 		t.Fatalf("got %v, %v, want %s, and the other driver's PV", got, err, want)
 	}
 	var record sitebackup.Restore
 	if err := json.Unmarshal(getKey(s, sitebackup.RestoresPrefix+"shop/saved").Value, &record); err != nil || record.Set != "one" {
 		t.Fatalf("got %+v, %v, want a restore from the set", record, err)
+	}
+	var status sitebackup.VolumeStatus
+	if err := json.Unmarshal(getKey(s, sitebackup.VolumesPrefix+"shop/saved").Value, &status); err != nil || status.LastGoodSet != "one" {
+		t.Errorf("got %+v, %v, want the restored set as the last good one", status, err)
 	}
 	for name, token := range map[string]string{"saved": record.Token, "excluded": "", "failed": restoreclaim.MissingData} {
 		claim := &corev1.PersistentVolumeClaim{}
@@ -48,6 +52,21 @@ func TestReplaceHosts_DecidesForEachPVC(t *testing.T) {
 		if restoreclaim.Token(claim) != token || claim.Spec.VolumeName != "" || claim.Status.Phase != corev1.ClaimPending || len(claim.Annotations) != 1 || claim.Annotations[restoreclaim.AttemptAnnotation] == "" || hasKey(s, volumePrefix+name) {
 			t.Errorf("got %v, want a pending PVC with token %q, a new volume name and no PV", claim, token)
 		}
+	}
+}
+
+func TestReplaceHosts_ListsUnfinishedRestores(t *testing.T) {
+	values := map[string][]byte{sitebackup.RestoresPrefix + "shop/waiting": []byte(`{"token": "earlier", "set": "older"}`)}
+	for name, token := range map[string]string{"waiting": "earlier", "lacking": restoreclaim.MissingData, "new": ""} {
+		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name)}}
+		if token != "" {
+			restoreclaim.SetSource(claim, token, "")
+		}
+		values[claimPrefix+"shop/"+name] = encodeObject(t, claim)
+	}
+	got, err := ReplaceHosts(t.Context(), newStoreWithValues(t, values), sitebackup.Set{ID: "one"}, Keyring{})
+	if err != nil || !slices.Equal(got.Resumed, []string{"shop/waiting from set older"}) || !slices.Equal(got.Pending, []string{"shop/lacking"}) {
+		t.Errorf("got %+v, %v, want shop/waiting resumed and shop/lacking pending", got, err)
 	}
 }
 

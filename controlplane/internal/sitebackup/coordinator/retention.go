@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -59,21 +60,11 @@ func expired(sets []sitebackup.SetInfo, keep int, existing []*volume, restores m
 				needsSet[v.UID], hasCopy[v.UID], retained = !isGood(set, v), true, true
 			}
 		}
-		if !retained && restoreFrom(restores, set.ID) == "" {
+		if !retained && sitebackup.CheckUnneeded(set.ID, maps.Values(restores)) == nil {
 			ids = append(ids, set.ID)
 		}
 	}
 	return ids
-}
-
-// restoreFrom returns a PVC that needs the set, or "".
-func restoreFrom(restores map[string]sitebackup.Restore, set string) string {
-	for _, r := range restores {
-		if r.Set == set {
-			return r.Key()
-		}
-	}
-	return ""
 }
 
 // snapshotsOf returns the snapshots of the sets by repository.
@@ -149,8 +140,8 @@ func (c *coordinator) deleteSet(ctx context.Context, s session, id string) error
 	if err := cmp.Or(setsErr, findErr, restoresErr); err != nil {
 		return err
 	}
-	if claim := restoreFrom(restores, set.ID); claim != "" {
-		return fmt.Errorf("PVC %s has yet to be restored from set %s: finish that restore, or delete the PVC", claim, set.ID)
+	if err := sitebackup.CheckUnneeded(set.ID, maps.Values(restores)); err != nil {
+		return err
 	}
 	defer c.summary.refresh(ctx)
 	return c.removeSets(ctx, s, sets, []string{set.ID}, func(string) bool { return true })
