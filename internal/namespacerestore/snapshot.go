@@ -54,7 +54,7 @@ func ReadSnapshot(ctx context.Context, source Source, namespace string) (*State,
 		return nil, err
 	}
 	if values["/registry/namespaces/"+namespace] == nil {
-		return nil, fmt.Errorf("the snapshot has no namespace %s: check the name, or choose another snapshot from `controld snapshot list`", namespace)
+		return nil, fmt.Errorf("the snapshot has no namespace %s: check the name, or choose another from `controld snapshot list` or `controld backup list`", namespace)
 	}
 	decrypt := source.NewDecrypt(values[source.DocumentKey])
 	state := newState(namespace)

@@ -17,9 +17,9 @@ import (
 const (
 	// rootTagPrefix is followed by a rootMetadata as JSON in base64. This is a stored format.
 	rootTagPrefix = "tripod-root-1:"
-	// movedRootTagPrefix replaces it if the supplement holds files. Such a snapshot also has an invalid tag with
-	// rootTagPrefix, so that a release without supplements fails instead of restoring a volume without those files.
-	movedRootTagPrefix = "tripod-root-2:"
+	// supplementTagPrefix replaces it if there is a supplement. Such a snapshot also has an invalid tag with
+	// rootTagPrefix, so that a release without supplements fails instead of restoring another tree than was saved.
+	supplementTagPrefix = "tripod-root-2:"
 	maxTagBytes        = 120 << 10 // Linux limits an argument to 128 KiB.
 	maxXattrBytes      = 64 << 10  // Linux limits both a value and the list of names to this size.
 )
@@ -114,14 +114,14 @@ func (m rootMetadata) tags() ([]string, error) {
 	if len(text) > maxTagBytes {
 		return nil, errors.New("the extended attributes of the root directory are too large: remove some, or move them to a subdirectory")
 	}
-	if s := m.Supplement; s != nil && (s.HasDirs || s.HasPacked) {
-		return []string{movedRootTagPrefix + text, rootTagPrefix + "needs-a-newer-release"}, nil
+	if m.Supplement != nil {
+		return []string{supplementTagPrefix + text, rootTagPrefix + "needs-a-newer-release"}, nil
 	}
 	return []string{rootTagPrefix + text}, nil
 }
 
 func parseRootMetadata(tags []string) (m rootMetadata, found bool, err error) {
-	for _, prefix := range []string{movedRootTagPrefix, rootTagPrefix} {
+	for _, prefix := range []string{supplementTagPrefix, rootTagPrefix} {
 		for _, tag := range tags {
 			if encoded, ok := strings.CutPrefix(tag, prefix); ok {
 				err = json.NewDecoder(base64.NewDecoder(base64.StdEncoding, strings.NewReader(encoded))).Decode(&m)

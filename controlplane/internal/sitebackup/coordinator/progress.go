@@ -88,7 +88,10 @@ func (p *progress) total(elapsed time.Duration) sitebackup.Progress {
 	for elapsed-p.samples[0].elapsed > rateWindow {
 		p.samples = p.samples[1:]
 	}
-	if window, done := elapsed-p.samples[0].elapsed, sum.Bytes-p.samples[0].bytes; window >= minRateWindow && done > 0 {
+	window, done := elapsed-p.samples[0].elapsed, sum.Bytes-p.samples[0].bytes
+	// The first bytes are slow, because jobs begin with hooks and scans.
+	isRepresentative := window >= rateWindow/2 || window >= minRateWindow && done*20 >= sum.TotalBytes
+	if isRepresentative && done > 0 {
 		sum.SecondsLeft = int64(window.Seconds() * float64(sum.TotalBytes-sum.Bytes) / float64(done))
 	}
 	return sum

@@ -36,6 +36,7 @@ func TestProgress_TimeLeftFollowsTheRecentSpeed(t *testing.T) {
 		bytes, want int64
 	}{
 		{name: "at the start"},
+		{name: "the first bytes", elapsed: 20 * time.Second, bytes: 1},
 		{name: "slow", elapsed: 100 * time.Second, bytes: 100, want: 9900},
 		{name: "stalled", elapsed: time.Hour, bytes: 100},
 		{name: "fast", elapsed: time.Hour + 10*time.Second, bytes: 1000, want: 100},

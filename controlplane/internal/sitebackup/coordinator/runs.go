@@ -25,7 +25,7 @@ var runKinds = []operation.Kind{operation.Backup, operation.BackupVerify}
 
 var (
 	errInterrupted       = errors.New("the run was interrupted by a change or restart of the leader: start it again")
-	errBackupInterrupted = errors.New("the run was interrupted by a change or restart of the leader: wait for the leader to repeat it, or run `controld backup create`")
+	errBackupInterrupted = errors.New("the run was interrupted by a change or restart of the leader: the leader repeats it after at least five minutes, or you can run `controld backup create`")
 )
 
 func runOf(s *sitebackup.State, kind operation.Kind) **sitebackup.Run {
