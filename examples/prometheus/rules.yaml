@@ -321,6 +321,13 @@ groups:
     annotations:
       summary: "Ceph reports a problem."
       description: "See `controld storage` and `ceph health detail`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCephVolumeAtRisk
+    expr: max by (code, node) (tripod_health_warnings{code="ceph-volume-at-risk"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Shared volumes on Ceph are not fully protected."
+      description: "Change the setting of Ceph, or replace the PVC, as the message says. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodClusterDNSFailing
     expr: max by (code, node) (tripod_health_warnings{code="cluster-dns-failing"}) > 0
     for: 5m
@@ -433,6 +440,13 @@ groups:
     annotations:
       summary: "A node cannot apply some of its settings."
       description: "Correct or remove those settings in /etc/noded/noded.yaml. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeCriticalProblem
+    expr: max by (code, node) (tripod_health_warnings{code="node-critical-problem"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A Ready node has a critical problem."
+      description: "Run `noded status` on that node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNodeHeartbeatFailing
     expr: max by (code, node) (tripod_health_warnings{code="node-heartbeat-failing"}) > 0
     for: 5m
