@@ -8,6 +8,7 @@ import (
 	metascheme "k8s.io/apimachinery/pkg/apis/meta/internalversion/scheme"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/admission"
+	"k8s.io/apiserver/pkg/authentication/user"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/kubernetes/cmd/kube-apiserver/app"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/objectlimits"
 	"github.com/tripod-cluster/tripod/apiserver/internal/requestlimits"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 	"github.com/tripod-cluster/tripod/internal/heap"
 )
 
@@ -34,7 +36,7 @@ func (s *Server) limitRequests(config *app.Config) error {
 	}
 	limits := requestlimits.Config{
 		Server: front, Memory: int64(heap.MemoryCapacity()), StoredSize: s.backend.StoredSize, CheckServed: s.settings.CheckServed,
-		Schemes: slices.Concat(schemes, []*runtime.Scheme{metascheme.Scheme}),
+		Schemes: slices.Concat(schemes, []*runtime.Scheme{metascheme.Scheme}), IsSystemUser: isSystemUser,
 	}
 	build := front.BuildHandlerChainFunc
 	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
@@ -42,4 +44,9 @@ func (s *Server) limitRequests(config *app.Config) error {
 	}
 	inside(front, func(next http.Handler) http.Handler { return requestlimits.Filter(next, limits) })
 	return nil
+}
+
+func isSystemUser(who user.Info) bool {
+	groups := who.GetGroups()
+	return who.GetName() == user.APIServerUser || slices.Contains(groups, controllerauth.Group) || slices.Contains(groups, user.NodesGroup)
 }

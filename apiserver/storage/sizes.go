@@ -28,11 +28,23 @@ func (b *Backend) StoredSize(resource schema.GroupResource, namespace, name stri
 	return size
 }
 
-// reserveList waits for the memory in which upstream's storage will decode a part of a list.
+// reserveList reserves the memory in which upstream's storage will decode a part of a list, or of a watch's initial state.
 func reserveList(ctx context.Context, part *pb.RangeResponse) error {
 	size := 0
 	for _, kv := range part.Kvs {
 		size += len(kv.Value)
 	}
+	if err := requestmemory.ReserveBuffered(ctx, len(part.Kvs), size); err != nil {
+		return err
+	}
 	return requestmemory.ReserveWholeList(ctx, size)
+}
+
+// reserveBatch reserves the memory in which upstream's storage will buffer the changes for a watch.
+func reserveBatch(ctx context.Context, batch store.Batch) error {
+	size := 0
+	for _, e := range batch.Events {
+		size += len(e.Kv.GetValue()) + len(e.PrevKv.GetValue())
+	}
+	return requestmemory.ReserveBuffered(ctx, len(batch.Events), size)
 }

@@ -149,6 +149,10 @@ func (w *watch) run(ctx context.Context, lost <-chan struct{}) {
 		}
 		drained := batch.Revision
 		if len(batch.Events) > 0 {
+			if err := reserveBatch(ctx, batch); err != nil {
+				w.send(ctx, failure(err))
+				return
+			}
 			if !w.send(ctx, delivery(batch)) {
 				return
 			}

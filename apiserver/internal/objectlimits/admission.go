@@ -7,8 +7,10 @@
 package objectlimits
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -52,8 +54,7 @@ func (p Plugin) Admit(ctx context.Context, a admission.Attributes, o admission.O
 		return nil
 	}
 	size := measure(a.GetObject())
-	// An object that is already past a limit must still be able to lose its finalizers.
-	if err := checkLimits(a.GetObject(), size); err != nil && (a.GetOldObject() == nil || size.exceeds(measure(a.GetOldObject()))) {
+	if err := checkChange(a.GetObject(), a.GetOldObject(), size); err != nil {
 		return apierrors.NewRequestEntityTooLargeError(err.Error())
 	}
 	if !size.mayHaveCostlyErrors() {
@@ -76,25 +77,38 @@ func (p Plugin) Admit(ctx context.Context, a admission.Attributes, o admission.O
 	return nil
 }
 
-func checkLimits(object runtime.Object, size objectSize) error {
+// checkChange lets a stored object that is past a limit change, as long as it does not go further past that limit. It must
+// still get its status and labels, and lose its finalizers.
+func checkChange(object, old runtime.Object, size objectSize) error {
+	err := checkLimits(object, size, objectSize{})
+	if err == nil || old == nil {
+		return err
+	}
+	return checkLimits(object, size, measure(old))
+}
+
+func checkLimits(object runtime.Object, size, old objectSize) error {
 	if custom, ok := object.(*unstructured.Unstructured); ok {
-		if !size.mayHaveCostlyErrors() && size.depth <= inputlimit.Request.Depth {
+		if !size.exceeds(old) || !size.mayHaveCostlyErrors() && size.depth <= inputlimit.Request.Depth {
 			return nil
 		}
 		return new(inputlimit.Counter).AddDecoded(inputlimit.Request, custom.Object)
 	}
 	switch _, isEvent := object.(*core.Event); {
-	case isEvent && size.textBytes > maxEventText:
+	case isEvent && size.textBytes > max(maxEventText, old.textBytes):
 		return fmt.Errorf("the Event has more than %d KiB of text: shorten its message or annotations", maxEventText>>10)
-	case size.listItems > requestlimits.MaxListItems:
+	case size.listItems > max(requestlimits.MaxListItems, old.listItems):
 		return fmt.Errorf("its lists have more than %d items together: make the object smaller", requestlimits.MaxListItems)
-	case size.longestMergedList > maxMergedListItems:
+	case size.longestMergedList > max(maxMergedListItems, old.longestMergedList):
 		return fmt.Errorf("one of its lists has more than %d items: make the object smaller", maxMergedListItems)
-	case size.permissions > maxRolePermissions:
+	case size.permissions > max(maxRolePermissions, old.permissions):
 		return fmt.Errorf("its rules have more than %d combinations of verb, group, resource and name: split the Role", maxRolePermissions)
+	case size.hugeQuantities > old.hugeQuantities:
+		return inputlimit.ErrHugeQuantity
 	}
 	for _, text := range size.embeddedJSON {
-		if err := inputlimit.Request.CheckJSON(text); err != nil {
+		isSame := func(other []byte) bool { return bytes.Equal(text, other) }
+		if err := inputlimit.Request.CheckJSON(text); err != nil && !slices.ContainsFunc(old.embeddedJSON, isSame) {
 			return err
 		}
 	}

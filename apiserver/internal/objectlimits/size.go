@@ -10,7 +10,10 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/kubernetes/pkg/api/legacyscheme"
+	"k8s.io/kubernetes/pkg/apis/core"
 	"k8s.io/kubernetes/pkg/apis/rbac"
+
+	"github.com/tripod-cluster/tripod/apiserver/internal/requestlimits"
 )
 
 const (
@@ -18,6 +21,8 @@ const (
 	harmlessElements = 500
 	// errorBytes is the length of a long error without its path and value.
 	errorBytes = 400
+	// preResizeAnnotation has a quantity that the controller of PersistentVolumes parses.
+	preResizeAnnotation = "volume.alpha.kubernetes.io/pre-resize-capacity"
 )
 
 type objectSize struct {
@@ -29,6 +34,8 @@ type objectSize struct {
 	// These are for built-in objects.
 	listItems, longestMergedList, permissions int
 	embeddedJSON                              [][]byte
+	// hugeQuantities counts the texts that are too costly to parse, among those that are parsed as quantities after decoding.
+	hugeQuantities int
 
 	// depth is for custom resources.
 	depth int
@@ -39,8 +46,7 @@ func (s objectSize) mayHaveCostlyErrors() bool {
 }
 
 func (s objectSize) exceeds(old objectSize) bool {
-	return s.elements > old.elements || s.longestMergedList > old.longestMergedList || s.permissions > old.permissions ||
-		s.depth > old.depth || s.textBytes > old.textBytes
+	return s.elements > old.elements || s.depth > old.depth || s.textBytes > old.textBytes
 }
 
 func measure(object runtime.Object) (size objectSize) {
@@ -52,6 +58,8 @@ func measure(object runtime.Object) (size objectSize) {
 		return measureCRD(object)
 	case *rbac.Role:
 		size.permissions = countPermissions(object)
+	case *core.PersistentVolume:
+		size.addQuantity(object.Annotations[preResizeAnnotation])
 	}
 	size.addValue(reflect.ValueOf(object))
 	return size
@@ -95,6 +103,7 @@ func (s *objectSize) addValue(value reflect.Value) {
 	switch value.Kind() {
 	case reflect.String:
 		s.textBytes += value.Len()
+		s.addPageSize(value)
 	case reflect.Pointer, reflect.Interface:
 		s.addValue(value.Elem())
 	case reflect.Slice:
@@ -114,6 +123,28 @@ func (s *objectSize) addValue(value reflect.Value) {
 		}
 	case reflect.Struct:
 		s.addStruct(value)
+	}
+}
+
+// addPageSize covers names such as hugepages-2Mi. Validation, the scheduler and the nodes parse their suffix.
+func (s *objectSize) addPageSize(text reflect.Value) {
+	var prefix string
+	switch text.Type() {
+	case reflect.TypeFor[core.ResourceName]():
+		prefix = core.ResourceHugePagesPrefix
+	case reflect.TypeFor[core.StorageMedium]():
+		prefix = string(core.StorageMediumHugePagesPrefix)
+	default:
+		return
+	}
+	if size, ok := strings.CutPrefix(text.String(), prefix); ok {
+		s.addQuantity(size)
+	}
+}
+
+func (s *objectSize) addQuantity(text string) {
+	if requestlimits.IsHugeQuantity(text) {
+		s.hugeQuantities++
 	}
 }
 

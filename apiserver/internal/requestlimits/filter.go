@@ -13,6 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/handlers/responsewriters"
 	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
@@ -57,23 +58,42 @@ type Config struct {
 	StoredSize func(resource schema.GroupResource, namespace, name string) int
 	// CheckServed returns the reason for which a resource is not served, or nil. It may be nil.
 	CheckServed func(schema.GroupResource) error
+	// IsSystemUser reports whether a user is a node or a part of the control plane.
+	IsSystemUser func(user.Info) bool
 }
 
 type filter struct {
 	Config
 	next http.Handler
 	// A request reserves from bodies first and then from work, so that no two requests wait for each other.
-	bodies, work, events *requestmemory.Budget
+	bodies, work         *requestmemory.Budget
+	events, watchBuffers *requestmemory.Budget
+	// maxListMemory is the memory from which a list that is not streamed is refused.
+	maxListMemory int64
 }
 
-// Filter belongs after authorization.
+// Filter belongs after authorization. Nodes and the control plane have budgets of their own, so that no number of other
+// users can make them wait.
 func Filter(next http.Handler, c Config) http.Handler {
 	if c.Memory == 0 {
 		c.Memory = math.MaxInt64
 	}
+	users, system := newFilter(next, c), newFilter(next, c)
+	system.maxListMemory = math.MaxInt64 // A controller cannot follow the advice to ask for less.
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if who, ok := request.UserFrom(r.Context()); ok && c.IsSystemUser(who) {
+			system.ServeHTTP(w, r)
+			return
+		}
+		users.ServeHTTP(w, r)
+	})
+}
+
+func newFilter(next http.Handler, c Config) *filter {
 	return &filter{
-		Config: c, next: next,
-		bodies: requestmemory.NewBudget(c.Memory / 32), work: requestmemory.NewBudget(c.Memory / 4), events: requestmemory.NewBudget(c.Memory / 16),
+		Config: c, next: next, maxListMemory: c.Memory / 2,
+		bodies: requestmemory.NewBudget(c.Memory / 32), work: requestmemory.NewBudget(c.Memory / 4),
+		events: requestmemory.NewBudget(c.Memory / 16), watchBuffers: requestmemory.NewBudget(c.Memory / 16),
 	}
 }
 
@@ -97,7 +117,9 @@ func (f *filter) serve(w http.ResponseWriter, r *http.Request, info *request.Req
 	}
 	switch {
 	case info.Verb == "watch":
-		f.next.ServeHTTP(w, r.WithContext(requestmemory.WithWatch(r.Context(), f.events, w)))
+		ctx, release := requestmemory.WithWatchBuffers(r.Context(), f.watchBuffers)
+		defer release()
+		f.next.ServeHTTP(w, r.WithContext(requestmemory.WithWatch(ctx, f.events, w)))
 	case f.Server.LongRunningFunc(r, info): // A body that is proxied to a pod is not decoded.
 		f.next.ServeHTTP(w, r)
 	default:
@@ -145,7 +167,7 @@ func (f *filter) serveWithMemory(w http.ResponseWriter, r *http.Request, info *r
 		return nil
 	}
 
-	work := &requestmemory.Request{Reservation: f.work.NewReservation(r.Context()), MaxListMemory: f.Memory / 2}
+	work := &requestmemory.Request{Reservation: f.work.NewReservation(r.Context()), MaxListMemory: f.maxListMemory}
 	defer work.Reservation.Release()
 	if isList {
 		work.ListCost = listCost * formatFactor(r)

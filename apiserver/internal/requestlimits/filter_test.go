@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -46,6 +47,7 @@ func newSmallPeer() *smallPeer {
 		}
 	}), Config{
 		Server: server, Memory: 1 << 30,
+		IsSystemUser: func(who user.Info) bool { return who.GetName() == user.APIServerUser },
 		StoredSize: func(_ schema.GroupResource, _, name string) int {
 			return map[string]int{"large": 1 << 20, "small": 5000}[name]
 		},
@@ -177,4 +179,21 @@ func TestFilter_RefusesAnUnservedResource(t *testing.T) {
 	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), io.ErrShortBuffer.Error()) {
 		t.Errorf("got the status %d with %s, want 503 with the reason", w.Code, w.Body)
 	}
+}
+
+func TestFilter_UsersCannotBlockTheControlPlane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newSmallPeer()
+		for i := range 100 {
+			go p.send(t.Context(), testRequest{user: fmt.Sprint(i), body: text(1 << 20)})
+		}
+		synctest.Wait()
+		before := p.running.Load()
+		go p.send(t.Context(), testRequest{user: user.APIServerUser, body: text(1 << 20)})
+		if synctest.Wait(); before == 100 || p.running.Load() != before+1 {
+			t.Errorf("got %d running requests, want the control plane's in addition to %d of 100", p.running.Load(), before)
+		}
+		close(p.finish)
+		synctest.Wait()
+	})
 }

@@ -1,6 +1,7 @@
 package requestlimits
 
 import (
+	"encoding/json"
 	"maps"
 	"reflect"
 	"slices"
@@ -84,4 +85,14 @@ func checkMovedQuantities(from, to []string) error {
 		}
 	}
 	return nil
+}
+
+// IsHugeQuantity reports whether text would be too costly to parse as a quantity.
+func IsHugeQuantity(text string) bool {
+	quoted, err := json.Marshal(text)
+	if err != nil {
+		return true
+	}
+	shape, err := inputlimit.Request.MeasureJSON(quoted)
+	return err != nil || len(shape.HugeNumbers) > 0
 }

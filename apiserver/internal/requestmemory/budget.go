@@ -88,6 +88,14 @@ func (r *Reservation) GrowSlow(ctx context.Context, bytes int64) error {
 	return r.grow(ctx, amount{bytes: bytes, slow: 1})
 }
 
+// TryGrow is Grow without the wait. It reports false if the bytes do not fit.
+func (r *Reservation) TryGrow(bytes int64) bool {
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.grant(r, amount{bytes: min(bytes, b.total/3-r.held.bytes)})
+}
+
 func (r *Reservation) grow(ctx context.Context, wanted amount) error {
 	w := r.enqueue(wanted)
 	if w == nil {
@@ -104,6 +112,10 @@ func (r *Reservation) grow(ctx context.Context, wanted amount) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waiting = slices.DeleteFunc(b.waiting, func(other *waiter) bool { return other == w })
+	return tooManyRequests()
+}
+
+func tooManyRequests() error {
 	return apierrors.NewTooManyRequests("too many large requests are running on this peer: send fewer at once", 1)
 }
 

@@ -144,3 +144,68 @@ func TestSendEvent_BoundsTheEventsThatAreNotRead(t *testing.T) {
 		}
 	})
 }
+
+func TestReserveBuffered_CountsTheLastObjectsOfEachWatch(t *testing.T) {
+	const total = 512 << 20
+	for _, c := range []struct {
+		name                   string
+		objectBytes            int
+		minWatches, maxWatches int
+	}{
+		{name: "ordinary Events", objectBytes: 700, minWatches: 300, maxWatches: 300},
+		{name: "largest Events", objectBytes: 64 << 10, minWatches: 3, maxWatches: 8},
+	} {
+		b := NewBudget(total)
+		var releases []func()
+		for range 300 {
+			ctx, release := WithWatchBuffers(as(t.Context(), "a"), b)
+			var err error
+			for i := 0; i < 2000 && err == nil; i++ {
+				err = ReserveBuffered(ctx, 1, c.objectBytes)
+			}
+			if err == nil {
+				releases = append(releases, release)
+				continue
+			}
+			release()
+			if late := ReserveBuffered(ctx, 1, 1); !apierrors.IsTooManyRequests(err) || late != nil {
+				t.Fatalf("%s: got %v, and %v after the end; want the status 429, and no error", c.name, err, late)
+			}
+		}
+		if len(releases) < c.minWatches || len(releases) > c.maxWatches {
+			t.Errorf("%s: got %d open watches, want %d to %d", c.name, len(releases), c.minWatches, c.maxWatches)
+		}
+		for _, release := range releases {
+			release()
+		}
+		if b.free != total {
+			t.Errorf("%s: got %d free bytes at the end, want %d", c.name, b.free, total)
+		}
+	}
+}
+
+func TestReserveWholeList_ListsDoNotWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := NewBudget(300<<20), time.Now()
+		var completed atomic.Int64
+		var lists sync.WaitGroup
+		for i := range 3 {
+			lists.Go(func() {
+				<-time.After(time.Duration(i) * time.Microsecond)
+				request := &Request{Reservation: b.NewReservation(t.Context()), ListCost: 10, MaxListMemory: 1 << 30}
+				defer request.Reservation.Release()
+				for range 10 {
+					if ReserveWholeList(WithRequest(t.Context(), request), 1<<20) != nil {
+						return
+					}
+					<-time.After(time.Millisecond) // The part is decoded.
+				}
+				completed.Add(1)
+			})
+		}
+		lists.Wait()
+		if elapsed := time.Since(began); completed.Load() == 0 || elapsed >= maxWait {
+			t.Errorf("got %d complete lists after %v, want at least one without a wait", completed.Load(), elapsed)
+		}
+	})
+}

@@ -67,6 +67,10 @@ func ReserveWholeList(ctx context.Context, storedBytes int) error {
 		return apierrors.NewRequestEntityTooLargeError(fmt.Sprintf(
 			"in this format, this peer can answer with at most %d MiB of objects: select fewer, or ask for smaller pages "+
 				"(the parameter limit, or kubectl's --chunk-size)", r.MaxListMemory/r.ListCost>>20))
+	case total-memory > Negligible: // Lists that hold memory for their earlier parts would wait for each other.
+		if !r.Reservation.TryGrow(memory) {
+			return tooManyRequests()
+		}
 	case total > Negligible:
 		return r.Reservation.Grow(ctx, memory)
 	}
