@@ -1,6 +1,7 @@
 package applications
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -100,5 +101,31 @@ func TestRestore_HoldsTheRestOfAnUnfinishedInstallation(t *testing.T) {
 		c.startLeader()
 		c.finishJob("migrate", "Complete")
 		c.wantField("Job/import", "spec.suspend", "true")
+	})
+}
+
+// A directory that is copied to another peer with its modification times includes the ledger.
+func TestSync_CopiedLedgerHoldsNoJob(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.installShop()
+		c.peers["copy"] = "second"
+		must(c.T, c.newWatcher("copy", c.watcher.Dir).SyncAll(c.Context(), ""))
+		c.settle()
+		c.finishJob("migrate", "Complete")
+		c.wantField("Job/import", "spec.suspend", "<nil>")
+	})
+}
+
+// A package gives its files the same stamp each time that it is installed.
+func TestRestore_LaterReturnToTheHeldVersionRunsItsJobs(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.restoreToBeforeInstallation()
+		path := c.manifestPath("shop.yaml")
+		saved := c.TempDir() + "/shop.yaml"
+		must(c.T, os.Rename(path, saved))
+		c.installChart("2", nonHookObject("", configMap("app", "")))
+		must(c.T, os.Rename(saved, path))
+		c.syncDirectory()
+		c.wantField("Job/import", "spec.suspend", "<nil>")
 	})
 }

@@ -145,10 +145,8 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 		if !s.isSuperseded(r, e) {
 			r.setManifests(changes[name])
 			r.FileWarnings = s.fileWarnings[name]
+			r.RepeatedStamp = s.repeatedStamp(r, e)
 			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.fileMetadataHash, e.modTimeNanos, firstHold, "", ""
-			if s.ledger[name] == r.Stamp { // This peer has stored these files before, and the cluster has lost that.
-				r.RepeatedStamp = r.Stamp
-			}
 		}
 		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.fileMetadataHash && s.peers[id] == "" })
 		r.Holders[s.ID] = e.fileMetadataHash
@@ -171,6 +169,17 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// repeatedStamp returns the RepeatedStamp that a record gets when an entry is stored in it.
+func (s *directorySync) repeatedStamp(r *Record, e entry) string {
+	if r.Stamp == e.fileMetadataHash { // The cluster has lost nothing. The ledger may have been copied from another peer.
+		return r.RepeatedStamp
+	}
+	if s.ledger[r.Name] == e.fileMetadataHash { // This peer has stored these files before, and the cluster has lost that.
+		return e.fileMetadataHash
+	}
+	return ""
 }
 
 // isSuperseded reports whether an entry is no change by the operator, and the record is at least as new. This happens
