@@ -20,8 +20,8 @@ const (
 	// supplementTagPrefix replaces it if there is a supplement. Such a snapshot also has an invalid tag with
 	// rootTagPrefix, so that a release without supplements fails instead of restoring another tree than was saved.
 	supplementTagPrefix = "tripod-root-2:"
-	maxTagBytes        = 120 << 10 // Linux limits an argument to 128 KiB.
-	maxXattrBytes      = 64 << 10  // Linux limits both a value and the list of names to this size.
+	maxTagBytes         = 120 << 10 // Linux limits an argument to 128 KiB.
+	maxXattrBytes       = 64 << 10  // Linux limits both a value and the list of names to this size.
 )
 
 // metadata describes a file for which a restic snapshot has no entry.
