@@ -235,7 +235,7 @@ func TestRestore_StopsAfterTheNamespaceIfTheClusterRejectsAnObject(t *testing.T)
 
 func TestRestore_RepeatWarnsIfAPolicyRejectsTheOwnersOfOneObject(t *testing.T) {
 	c := sharedCluster(t)
-	name, snapshot, _ := c.savedNamespace(t, `{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}`, deployment("b"))
+	name, snapshot, _ := c.savedNamespace(t, `{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {key: value}}`, deployment("b"))
 	c.interruptAfter(t, snapshot, "ConfigMap")
 	defer c.banObjects(t, name, "any", "configmaps")()
 	api, plan, err := c.plan(t, snapshot, namespacerestore.Options{})
