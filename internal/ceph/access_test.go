@@ -205,6 +205,7 @@ func testNodeRights(t *testing.T, c *cephtest.Cluster) {
 		"rbd info " + c.BlockPool.Name + "/own-2/data", "ceph auth ls", "ceph config-key dump", "ceph osd blocklist rm 127.0.0.1:0/1",
 		"ceph osd blocklist add 192.0.2.1:0/0", "ceph osd blocklist add 192.0.2.1:6800/1", "ceph osd blocklist range add 192.0.2.0/24",
 		"ceph osd blocklist range add 192.0.2.0:0/24", "ceph osd blocklist add 192.0.2.1:0/4294967296",
+		"ceph osd blocklist add [2001:db8::1]x:0/1000",
 		"ceph config-key rm " + records + "/x", "ceph config-key set " + records + "b/127.0.0.1:0/1",
 	} {
 		words := strings.Fields(command)
@@ -212,8 +213,8 @@ func testNodeRights(t *testing.T, c *cephtest.Cluster) {
 			t.Errorf("%s: got %v, want it denied", command, err)
 		}
 	}
-	for _, nonce := range []string{"1000", "999999999", "3999999999", "4294966999"} {
-		_, err = cephtest.Run(t, access.Client, "ceph", "osd", "blocklist", "add", "192.0.2.1:0/"+nonce)
+	for _, address := range []string{"192.0.2.1:0/1000", "192.0.2.1:0/999999999", "192.0.2.1:0/3999999999", "[2001:db8::1]:0/4294966999"} {
+		_, err = cephtest.Run(t, access.Client, "ceph", "osd", "blocklist", "add", address)
 		must(t, err)
 	}
 	blocks := lastingBlocks(t, c)

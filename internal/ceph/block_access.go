@@ -9,8 +9,11 @@ import (
 
 // blockMonitorCaps are those of Ceph's profile rbd, except that the user can block only a single client. A client must block
 // the holder of its image's lock before it can break that lock.
-const blockMonitorCaps = `profile simple-rados-client, allow command "osd blocklist" with blocklistop=add addr regex "^[^/]+:0/(` +
-	clientNoncePattern + `)$"`
+const blockMonitorCaps = `profile simple-rados-client, allow command "osd blocklist" with blocklistop=add addr regex "^(` +
+	clientIPPattern + `):0/(` + clientNoncePattern + `)$"`
+
+// clientIPPattern allows no other character after the IP address. Ceph would ignore the rest, and block the whole host.
+const clientIPPattern = `[0-9.]+|[[][0-9a-f:]+[]]`
 
 // clientNoncePattern matches 1000 to 4294966999, which includes all but 3 in 10 million random nonces. Ceph takes the nonce 0
 // for a whole host, and one up to 128 for the prefix length of a range. It cuts a larger number down to 32 bits.
