@@ -32,13 +32,28 @@ type clientRecord struct {
 
 func (a Attachment) recordPrefix() string { return recordPrefix + a.String() + "/" }
 
+// embeddedIPv4 has the IPv6 addresses that are printed with dots, which Ceph cannot parse.
+var embeddedIPv4 = netip.MustParsePrefix("::/80")
+
 // isClientAddress reports whether s has the form IP:0/NONCE. Only daemons have a port, and on the blocklist, the nonce 0 would
 // stand for a whole host.
+//
+// It must be spelled as Ceph lists it, because a revocation that does not find its entry on the blocklist never ends.
 func isClientAddress(s string) bool {
 	address, nonce, _ := strings.Cut(s, "/")
-	parsed, addressErr := netip.ParseAddrPort(address)
-	n, nonceErr := strconv.ParseUint(nonce, 10, 32)
-	return addressErr == nil && parsed.Port() == 0 && nonceErr == nil && n != 0
+	parsed, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return false
+	}
+	n, err := strconv.ParseUint(nonce, 10, 32)
+	if err != nil || n == 0 {
+		return false
+	}
+	ip := parsed.Addr().WithZone("")
+	if embeddedIPv4.Contains(ip) && ip != netip.IPv6Loopback() && !ip.IsUnspecified() {
+		return false
+	}
+	return s == fmt.Sprintf("%s/%d", netip.AddrPortFrom(ip, 0), n)
 }
 
 // Register records the address of a node's client, in the form IP:0/NONCE. The node calls it as the attachment's own
@@ -105,7 +120,7 @@ func (c Client) Evicted(ctx context.Context) (evicted []Attachment, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	// Release adds a short entry before it removes the record.
+	// Release adds a short entry, perhaps after the records were read.
 	listed := slices.DeleteFunc(records, func(r clientRecord) bool { return !lastsFor(ends[r.address], sessionExpiry) })
 	active, err := c.withoutRevoked(ctx, listed)
 	for _, r := range active {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 )
 
 func TestClient_HidesItsKey(t *testing.T) {
@@ -46,6 +48,21 @@ func TestIsClientAddress_NeedsANonce(t *testing.T) {
 	} {
 		if got := isClientAddress(address); got != want {
 			t.Errorf("%q: got %v, want %v", address, got, want)
+		}
+	}
+}
+
+func TestRevoke_IsNotStoppedByARecordThatCephSpellsDifferently(t *testing.T) {
+	for _, address := range []string{
+		"192.0.2.1:0/01", "192.0.2.1:00/1", "[2001:DB8::2]:0/1", "[2001:db8:0::2]:0/1", "[fe80::2%eth0]:0/1", "[::c000:201]:0/1",
+	} {
+		fakeprogram.Install(t, "ceph", `
+*"auth ls"*) echo '{"auth_dump": [{"entity": "client.tripod.v.one.a"}]}';;
+*"dump tripod/clients/"*) echo '{"tripod/clients/v.one.a/`+address+`": "", "tripod/clients/v.one.a/[::1]:0/2": ""}';;
+*"osd dump"*) echo '{"blocklist": {"[::1]:0/2": "2100-01-02T03:04:05.678901+0000"}}';;`)
+		blocked, err := Client{}.revoke(t.Context(), "v", AnyAttachment)
+		if err != nil || !slices.Equal(blocked, []string{"[::1]:0/2"}) {
+			t.Errorf("%s: got the blocked clients %q and error %v, want only the other client", address, blocked, err)
 		}
 	}
 }

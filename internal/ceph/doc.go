@@ -32,7 +32,7 @@
 //     sees the address. An entry is never removed while its client may run.
 //  4. The node discards its unwritten data and disconnects. It must kill ceph-fuse, which can hang instead of failing. Only
 //     then does Release end the entries on the blocklist, and delete the user. It keeps each address below tripod/released for
-//     an hour, so that FinishReleases can end an entry that a concurrent Revoke adds.
+//     an hour, so that FinishReleases can end an entry that an interruption or a concurrent Revoke leaves.
 //
 // An address includes the nonce of one client, so the blocklist never affects a host's other volumes.
 package ceph

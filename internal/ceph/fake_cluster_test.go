@@ -80,3 +80,13 @@ func TestCreateSnapshot_KeepsAnImageMountable(t *testing.T) {
 		t.Errorf("got the error %v after these calls, want a refusal:\n%s", err, calls())
 	}
 }
+
+func TestRelease_LeavesNoShortEntryForARecordedClient(t *testing.T) {
+	calls := fakeprogram.Install(t, "ceph", `
+*"dump tripod/clients/"*) echo '{"tripod/clients/v.one.a/192.0.2.1:0/1": ""}';;
+*"rm tripod/clients/"*) exit 1;;`)
+	err := Client{}.Release(t.Context(), Attachment{Volume: "v", ID: "one", Node: "a"}, false)
+	if got := calls(); err == nil || strings.Contains(got, "osd blocklist") || !strings.Contains(got, "set tripod/released/192.0.2.1:0/1") {
+		t.Errorf("got error %v and these calls, want the client marked as released, and its entry unchanged:\n%s", err, got)
+	}
+}

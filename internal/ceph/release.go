@@ -28,9 +28,6 @@ func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) 
 		if r.Attachment != a {
 			continue
 		}
-		if err := c.unblock(ctx, r, records, sessionsClosed); err != nil {
-			return err
-		}
 		if isClientAddress(r.address) {
 			err = c.ceph(ctx, "config-key", "set", releasedPrefix+r.address, time.Now().UTC().Format(time.RFC3339))
 		}
@@ -40,7 +37,7 @@ func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) 
 		if err != nil {
 			return fmt.Errorf("remove the record of a client of %s: %w", r.Node, err)
 		}
-		// A concurrent revocation may have renewed the entry while the record still existed.
+		// The record goes first, because a recorded client with a short entry would keep its volume from the next node.
 		if err := c.unblock(ctx, r, records, sessionsClosed); err != nil {
 			return err
 		}
@@ -51,8 +48,8 @@ func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) 
 	return c.deleteUser(ctx, a.user()) // This is last, because Attachments lists the users.
 }
 
-// FinishReleases ends the lasting entries of released clients on the blocklist. A revocation leaves one if it overlaps a
-// release and is then interrupted.
+// FinishReleases ends the lasting entries of released clients on the blocklist. An interrupted release leaves one, and so does
+// a revocation that overlaps a release and is then interrupted.
 func (c Client) FinishReleases(ctx context.Context, now time.Time) error {
 	released, err := c.dumpKeys(ctx, releasedPrefix)
 	if err != nil || len(released) == 0 {
