@@ -1,7 +1,6 @@
 package ceph
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,7 +126,7 @@ func (a attacher) runNext(term context.Context) bool {
 			a.cleanUp(term, c, "cannot adjust Ceph's settings", applySettings)
 			a.cleanUp(term, c, "cannot revoke the Ceph attachments of deleted nodes", a.revokeOrphans)
 			a.cleanUp(term, c, "cannot take released clients off Ceph's blocklist", func(ctx context.Context, c connection) error { return c.client().FinishReleases(ctx, time.Now()) })
-			a.cleanUp(term, c, "cannot remove the Ceph snapshots of earlier backups", a.removeOldCaptures)
+			a.cleanUp(term, c, "cannot remove the Ceph snapshots of earlier backups", a.removeOldCapturesIfOwner)
 		}
 		return true
 	case errors.Is(err, errNotConnected) && task.attachment == "":
@@ -136,7 +135,7 @@ func (a attacher) runNext(term context.Context) bool {
 	case task.blocklist:
 		err = a.renewBlocks(ctx, c)
 	case task.copies:
-		err = removeAbandonedCopies(ctx, c)
+		err = a.removeAbandonedCopies(ctx, c)
 	case task.node != "":
 		err = a.reportDead(ctx, c, task.node)
 	default:
@@ -170,10 +169,33 @@ func applySettings(ctx context.Context, c connection) error {
 	return c.client().ApplySettings(ctx)
 }
 
+// ownsCeph is false after a takeover. The attachments, copies and captures then belong to another cluster.
+func (a attacher) ownsCeph(ctx context.Context, c connection) (bool, error) {
+	owner, err := c.client().Owner(ctx)
+	if err != nil {
+		return false, err
+	}
+	cluster, err := clusterIDOf(ctx, a.kube)
+	if err != nil {
+		return false, err
+	}
+	return owner.Cluster == cluster, nil
+}
+
+func (a attacher) removeOldCapturesIfOwner(ctx context.Context, c connection) error {
+	if owns, err := a.ownsCeph(ctx, c); err != nil || !owns {
+		return err
+	}
+	return a.removeOldCaptures(ctx, c)
+}
+
 // removeAbandonedCopies is a task of its own, because the session of a dead leader's copy delays a metadata server's failover.
-func removeAbandonedCopies(ctx context.Context, c connection) error {
+func (a attacher) removeAbandonedCopies(ctx context.Context, c connection) error {
 	if c.FileSystem == "" {
 		return nil
+	}
+	if owns, err := a.ownsCeph(ctx, c); err != nil || !owns {
+		return err
 	}
 	return c.fileSystem().RemoveAbandonedCopies(ctx)
 }
@@ -213,11 +235,11 @@ func (a attacher) revokeOrphans(ctx context.Context, c connection) error {
 	if len(volumes) == 0 {
 		return nil
 	}
-	// After a takeover, the attachments belong to the nodes of another cluster.
-	owner, ownerErr := c.client().Owner(ctx)
-	cluster, clusterErr := clusterIDOf(ctx, a.kube)
-	records, recordsErr := c.client().VolumeRecords(ctx, "")
-	if err := cmp.Or(ownerErr, clusterErr, recordsErr); err != nil || owner.Cluster != cluster {
+	if owns, err := a.ownsCeph(ctx, c); err != nil || !owns {
+		return err
+	}
+	records, err := c.client().VolumeRecords(ctx, "")
+	if err != nil {
 		return err
 	}
 	for volume := range volumes {

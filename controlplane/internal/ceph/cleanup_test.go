@@ -152,21 +152,29 @@ func TestEndJob_KeepsTheRecordAfterAFailedSnapshot(t *testing.T) {
 	}
 }
 
-func TestRefresh_RemovesAbandonedCopies(t *testing.T) {
-	calls := fakeprogram.Install(t, "ceph", `
+func TestRefresh_RemovesAbandonedCopiesAndCapturesOnlyAsTheOwner(t *testing.T) {
+	for cluster, want := range map[types.UID]bool{"owner": true, "former-owner": false} {
+		calls := fakeprogram.Install(t, "ceph", `
+*"dump tripod/owner"*) printf %s '{"tripod/owner": "{\"cluster\": \"owner\"}"}';;
+*"dump tripod/captures/"*) printf %s '{"tripod/captures/backup-a": "{\"pool\": \"shared\", \"volume\": \"v\"}"}';;
 *"dump tripod/copies/"*) echo '{"tripod/copies/v.partial-a/192.0.2.1:0/1": ""}';;
 *"subvolume ls"*) echo '[{"name": "v"}, {"name": "v.partial-a"}]';;
 *json) echo '{}';;`)
-	m := newConnectedManager(t, connection{FileSystem: "fs"})
-	m.API = fakeAPI{kube: fake.NewSimpleClientset()}
-	a := attacher{Manager: m, queue: workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[attacherTask]())}
-	defer a.queue.ShutDown()
-	a.queue.Add(attacherTask{})
-	for a.queue.Len() > 0 {
-		a.runNext(t.Context())
+		kube := fake.NewSimpleClientset(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: cluster}})
+		m := newConnectedManager(t, connection{FileSystem: "fs"})
+		m.API = fakeAPI{kube: kube}
+		a := attacher{Manager: m, kube: kube, queue: workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[attacherTask]())}
+		a.queue.Add(attacherTask{})
+		for a.queue.Len() > 0 {
+			a.runNext(t.Context())
+		}
+		a.queue.ShutDown()
+		for _, call := range []string{"blocklist add 192.0.2.1:0/1 600", "subvolume rm fs v.partial-a ", "rm tripod/captures/backup-a"} {
+			if got := calls(); strings.Contains(got, call) != want {
+				t.Errorf("%s: got these calls, want %q among them: %t\n%s", cluster, call, want, got)
+			}
+		}
 	}
-	wantText(t, "calls", calls(), "blocklist add 192.0.2.1:0/1 600")
-	wantText(t, "calls", calls(), "subvolume rm fs v.partial-a ")
 }
 
 func TestShortEntry_IsNeverRemovedAndDelaysOnlyTheNextNode(t *testing.T) {
