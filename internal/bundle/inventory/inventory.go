@@ -67,7 +67,7 @@ func Read(file string) (Inventory, error) {
 	}
 	text = textfile.Normalize(text)
 	if err := fileLimits.CheckJSON(text); err != nil {
-		return Inventory{}, fmt.Errorf("read the inventory %s: %w: %s", file, err, exportHint)
+		return Inventory{}, fmt.Errorf("%s is not an inventory, or is damaged: %w: %s", file, err, exportHint)
 	}
 	var v Inventory
 	decoder := json.NewDecoder(bytes.NewReader(text))
