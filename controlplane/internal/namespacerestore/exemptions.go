@@ -26,9 +26,13 @@ type exemption struct {
 }
 
 // expireExemptions removes each exemption that this leader has seen unchanged for its lifetime, until ctx ends.
-func expireExemptions(ctx context.Context, client kubernetes.Interface) error {
+func expireExemptions(ctx context.Context, connect func() (kubernetes.Interface, error)) error {
 	firstSeen := map[exemption]time.Time{}
 	return wait.PollUntilContextCancel(ctx, namespacerestore.ExemptionLifetime/4, true, func(ctx context.Context) (bool, error) {
+		client, err := connect()
+		if err != nil { // A peer can lead before its API serves.
+			return false, nil
+		}
 		found, err := listExemptions(ctx, client)
 		if err != nil {
 			slog.Debug("cannot list the admission webhooks; retrying", "err", err)

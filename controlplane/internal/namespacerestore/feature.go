@@ -19,13 +19,7 @@ import (
 
 // Feature warns of held namespaces, and removes the exemptions of restores that have died.
 func Feature(connect func() (kubernetes.Interface, error)) feature.Feature {
-	expiry := feature.ReadyAtOnce("restore-exemptions", func(ctx context.Context) error {
-		client, err := connect()
-		if err != nil {
-			return err
-		}
-		return expireExemptions(ctx, client)
-	})
+	expiry := feature.ReadyAtOnce("restore-exemptions", func(ctx context.Context) error { return expireExemptions(ctx, connect) })
 	return feature.Feature{LeaderTasks: []feature.LeaderTask{expiry}, Check: func(ctx context.Context, _ *peer.Status) []health.Warning {
 		const subject = "the imported namespaces"
 		client, err := connect()
