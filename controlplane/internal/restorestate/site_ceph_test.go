@@ -20,7 +20,7 @@ func TestReplaceHosts_ForgetsOnlyCephOnTheOldHosts(t *testing.T) {
 	pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: cephapi.Driver}
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data", UID: "1"}, Spec: corev1.PersistentVolumeClaimSpec{VolumeName: pv.Name}}
 	set := sitebackup.Set{Volumes: []sitebackup.Volume{{UID: "1", VolumeResult: sitebackup.VolumeResult{Outcome: sitebackup.Saved}}}}
-	for own, want := range map[bool]string{true: "{[shop/data] [] [] [] true}", false: "{[] [] [] [shop/data] false}"} {
+	for own, want := range map[bool]string{true: "{[shop/data] [] [] [] [] true}", false: "{[] [] [] [] [shop/data] false}"} {
 		connection, err := keys.Cluster[0].Encrypt(cephConnectionKey, fmt.Appendf(nil, `{"format":1,"setUpByTripod":%v}`, own))
 		if err != nil {
 			t.Fatal(err)
