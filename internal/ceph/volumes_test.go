@@ -148,8 +148,8 @@ func testFailedClone(t *testing.T, c *cephtest.Cluster) {
 	defer c.Run(t, "ceph", "config", "rm", "mgr", "mgr/volumes/snapshot_clone_delay")
 	c.Run(t, "ceph", "fs", "subvolume", "snapshot", "clone", fs.Name, "cloned", "s", "clone", "--group_name=tripod", "--target_group_name=tripod")
 	c.Run(t, "ceph", "fs", "clone", "cancel", fs.Name, "clone", "--group_name=tripod")
-	if err := fs.Create(ctx, "clone", mib, &snapshot); err == nil {
-		t.Fatal("got no error for a canceled clone")
+	if err := fs.Create(ctx, "clone", mib, &snapshot); err == nil || !strings.Contains(err.Error(), "delete the PVC") {
+		t.Errorf("got %v for a canceled clone, want an error with the next step", err)
 	}
 	poll.UntilNoError(t, cephtest.Timeout, "the deletion", func() error { return fs.Delete(ctx, "clone") }, poll.Every(time.Second))
 	must(t, fs.Create(ctx, "clone", mib, &snapshot))
@@ -169,4 +169,12 @@ func testSettings(t *testing.T, c *cephtest.Cluster) {
 	want("osd.0", "osd_memory_target", "6442450944")
 	want("mds", "mds_max_snaps_per_dir", "200")
 	want("mon", "mon_data_avail_warn", "15")
+	want("mon", "mon_memory_target", "1073741824")
+
+	c.Run(t, "ceph", "config", "rm", "mon", "mon_data_avail_warn") // The operator prefers Ceph's default.
+	must(t, c.Admin.ApplySettings(t.Context()))
+	want("mon", "mon_data_avail_warn", "30")
+
+	must(t, c.Admin.SetDiskMemory(t.Context(), 1, 6<<30))
+	want("osd.1", "osd_memory_target", "5368709120")
 }

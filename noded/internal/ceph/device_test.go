@@ -3,6 +3,7 @@ package ceph
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
@@ -109,5 +110,37 @@ func TestMountSnapshot_CoversTheVolumeWithItsOwnSnapshot(t *testing.T) {
 	defer runTool(t, "umount", target)
 	if got := runTool(t, "ls", "-A", target); got != "wanted" {
 		t.Errorf("got the files %q, want those of the snapshot", got)
+	}
+}
+
+// The test holds /dev/fuse and never answers, like a client whose Ceph cluster is down.
+func TestMountSnapshot_DoesNotWaitForAHungVolume(t *testing.T) {
+	prerequisite.LoopDevices(t) // This implies the right to mount.
+	prerequisite.Device(t, "/dev/fuse")
+	target := t.TempDir()
+	device, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer device.Close()
+	if err := syscall.Mount("test", target, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device.Fd())); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := syscall.Unmount(target, syscall.MNT_DETACH); err != nil {
+			t.Error(err)
+		}
+	}()
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { result <- (&attachment{Volume: "backup-a", Target: target}).mountSnapshot(ctx) }()
+	select {
+	case err := <-result:
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want the end of the context", err)
+		}
+	case <-time.After(30 * time.Second):
+		t.Error("the call still waits for the volume after its context has ended")
 	}
 }
