@@ -44,7 +44,7 @@ func TestSecondMountCanCorrupt(t *testing.T) {
 }
 
 func TestWiring_MountsAskFencingForPermission(t *testing.T) {
-	if n := agentOn(t, newHost(t), t.TempDir()); n.hostDependencies.volumes.BeforeWrite == nil {
+	if n := agentOn(t, newHost(t), t.TempDir()); n.volumes.BeforeWrite == nil {
 		t.Error("got volumes that are mounted without asking, want them to wait for the pod's exemption")
 	}
 }

@@ -147,7 +147,7 @@ func TestAdd_PackageVersionIsImmutable(t *testing.T) {
 func TestStatus_ReportsThatTheUsersAreUnknown(t *testing.T) {
 	p := Peers(t, 1, 1<<20)[0]
 	p.Needs = func(context.Context) (supply.Needs, error) { return nil, errors.New("timeout") }
-	if got, err := p.Keeper.Status(t.Context()); err != nil || got.UsersError != "timeout" {
+	if got, err := p.Status(t.Context()); err != nil || got.UsersError != "timeout" {
 		t.Errorf("got %+v, %v, want the error in the status", got, err)
 	}
 }

@@ -37,10 +37,10 @@ func TestManifest_NamesRestoredContentUntilTheTagMoves(t *testing.T) {
 
 	// This is what a restore stores if the supply has collected the saved content.
 	var item supply.Item
-	version, err := p.Keeper.Records.Get(supply.Dir+"items/"+tag, &item)
+	version, err := p.Records.Get(supply.Dir+"items/"+tag, &item)
 	Must(t, err)
 	item.RestoredRoot = saved.Root.Digest
-	Must(t, p.Keeper.Records.Write(t.Context(), map[string]any{supply.Dir + "items/" + tag: item, supply.Dir + "changed": "restored"}, version))
+	Must(t, p.Records.Write(t.Context(), map[string]any{supply.Dir + "items/" + tag: item, supply.Dir + "changed": "restored"}, version))
 	want("without the saved content", "")
 	for _, when := range []string{"with the saved content", "when that is pushed again"} {
 		push(saved)
