@@ -16,6 +16,10 @@ import (
 // checks those statements against a cluster.
 func TestAccessTable_HasEveryRoute(t *testing.T) {
 	packages, err := currentTree(t).typeCheck(func(p *sourcePackage) bool {
+		// noded and its child share this socket for one job, in a directory that only root can enter, so no row could probe it.
+		if p.path() == "internal/sitebackup/transfer" {
+			return false
+		}
 		// The images, the examples and `controld scheduler`, which runs only on request, are not part of the daemons.
 		return !strings.HasPrefix(p.path(), "images/") && !strings.HasPrefix(p.path(), "examples/") && p.path() != "scheduling/standalone" &&
 			(slices.Contains(p.Imports, "net/http") || p.path() == "controlplane" || p.path() == "noded")
