@@ -40,7 +40,7 @@ func (c *Cluster) awaitRootCA(ctx context.Context, plan *Plan) error {
 		return nil
 	}
 	hadRootCA := slices.ContainsFunc(plan.planner.saved.ofKind(kindConfigMap), func(o *object) bool { return o.GetName() == rootCAName })
-	if !hadRootCA || len(plan.planner.live.ofKind(kindQuota)) > 0 { // An existing quota may keep it out for good.
+	if !hadRootCA || len(plan.planner.live.ofKind(kindQuota)) > 0 { // An existing quota may prevent the ConfigMap from being created.
 		return nil
 	}
 	err := c.awaitController(ctx, func(ctx context.Context) (bool, error) {

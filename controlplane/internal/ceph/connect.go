@@ -202,13 +202,14 @@ func (m *Manager) disconnect(ctx context.Context, _ hostapi.None, report progres
 		return errors.Join(err, m.ensureClasses(ctx, c))
 	}
 	if !unreadable {
-		c.leave(ctx, report)
+		c.deregister(ctx, report)
 	}
 	return m.save(ctx, &connection{Disconnected: true, version: c.version})
 }
 
-// leave removes this cluster's claim and users from Ceph. A failure is only reported, because Ceph may be gone for good.
-func (c connection) leave(ctx context.Context, report progress) {
+// deregister removes the ownership record and the users of this cluster from Ceph. It only reports a failure, because
+// the Ceph cluster may no longer exist.
+func (c connection) deregister(ctx context.Context, report progress) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	const removeUsers = "Remove the users client.tripod-copy.* and client.tripod-rbd.* with `ceph auth rm`."
