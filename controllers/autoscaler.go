@@ -3,10 +3,10 @@ package controllers
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/power/autoscaler"
+	"github.com/tripod-cluster/tripod/api/machine"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/internal/power"
-	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/features/power"
+	"github.com/tripod-cluster/tripod/features/power/controllers/autoscaler"
 )
 
 // AutoscalerConfig connects the autoscaler to the control plane. Its IsPeer and RunsCeph are derived from Config.Power.

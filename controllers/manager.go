@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
 	"github.com/tripod-cluster/tripod/controllers/diskprovisioner"
 	"github.com/tripod-cluster/tripod/controllers/horizontalpodautoscaler"
 	"github.com/tripod-cluster/tripod/controllers/loadbalancer"
@@ -37,7 +38,6 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
 	"github.com/tripod-cluster/tripod/controllers/serviceaccounttoken"
 	"github.com/tripod-cluster/tripod/controllers/validatingadmissionpolicystatus"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
 // Config says what the controllers work with. Client or RestConfig, Informers,

@@ -6,10 +6,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/tripod-cluster/tripod/api/machine"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/features/power"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/power"
-	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // PowerConfig is what the controllers of Machines need from their peer. With the zero value, they do not run.

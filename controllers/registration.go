@@ -18,8 +18,6 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/ephemeralvolume"
 	"github.com/tripod-cluster/tripod/controllers/garbagecollector"
 	"github.com/tripod-cluster/tripod/controllers/horizontalpodautoscaler"
-	"github.com/tripod-cluster/tripod/controllers/internal/power/cloudnode"
-	"github.com/tripod-cluster/tripod/controllers/internal/power/machinepower"
 	"github.com/tripod-cluster/tripod/controllers/job"
 	"github.com/tripod-cluster/tripod/controllers/kubedns"
 	"github.com/tripod-cluster/tripod/controllers/legacytokencleaner"
@@ -50,6 +48,8 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/validatingadmissionpolicystatus"
 	"github.com/tripod-cluster/tripod/controllers/volumeattributesclassprotection"
 	"github.com/tripod-cluster/tripod/controllers/volumeexpansion"
+	"github.com/tripod-cluster/tripod/features/power/controllers/cloudnode"
+	"github.com/tripod-cluster/tripod/features/power/controllers/machinepower"
 )
 
 // registration is one controller in the list.

@@ -12,8 +12,8 @@ import (
 	"k8s.io/client-go/dynamic/fake"
 	"k8s.io/utils/ptr"
 
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
-	"github.com/tripod-cluster/tripod/disks"
 )
 
 func snapshotResource(resource string) schema.GroupVersionResource {

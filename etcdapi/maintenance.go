@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 )
 
 // storageVersion is the version of etcd whose state the store keeps.

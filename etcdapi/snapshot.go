@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 )
 
 // snapshotChunk is how much of a snapshot one message carries at most. With 64 KiB a

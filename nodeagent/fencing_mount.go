@@ -7,8 +7,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/discard"
-	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/api/fencing/podclass"
+	"github.com/tripod-cluster/tripod/nodeagent/discard"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 

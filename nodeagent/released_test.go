@@ -8,8 +8,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/checkpoint"
+	"github.com/tripod-cluster/tripod/test/harness/testrelease"
 )
 
 func TestReleasedPodRecords_OpenWhole(t *testing.T) {

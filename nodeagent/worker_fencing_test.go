@@ -10,7 +10,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/podfence"
 )
 

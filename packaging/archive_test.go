@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/features/supply/apt"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
-	"github.com/tripod-cluster/tripod/supply/apt"
 )
 
 // testPackage describes a Debian package. Each line of fields ends in a newline.

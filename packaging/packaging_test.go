@@ -199,7 +199,7 @@ func TestScriptsParse(t *testing.T) {
 	prerequisite.Programs(t, "bash")
 	for shell, patterns := range map[string][]string{
 		"sh":   {"deb/*.preinst", "deb/*.postinst", "deb/protect-application-packages", "deb/*.postrm", "deb/*.prerm", "setup"},
-		"bash": {"deb/apt-download-hook", "build-debs", "build-deps", "build-repo", "debian-sources", "fetch-debs", "fetch-restic", "signing-key", "third-party-notices", "../images/build", "../images/debian-tree", "../.ci/*", "../test/fleet/fleet", "../test/fleet/*.sh"},
+		"bash": {"deb/apt-download-hook", "build-debs", "build-deps", "build-repo", "debian-sources", "fetch-debs", "fetch-restic", "signing-key", "third-party-notices", "images/build", "images/debian-tree", "../.ci/*", "../test/fleet/fleet", "../test/fleet/*.sh"},
 	} {
 		for _, p := range patterns {
 			files, err := filepath.Glob(p)

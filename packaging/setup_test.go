@@ -29,7 +29,7 @@ func buildUbuntuBundle(t *testing.T) string {
 	top := t.TempDir()
 	state, bundle := top+"/.tripod", top+"/the operator's bundle"
 	must(t, os.CopyFS(top+"/packaging", os.DirFS(".")))
-	mustRun(t, exec.Command("go", "build", "-ldflags=-s -w", "-o", state+"/bin/", "../cmd/tripod-pack", "../images/pack"))
+	mustRun(t, exec.Command("go", "build", "-ldflags=-s -w", "-o", state+"/bin/", "../cmd/tripod-pack", "./images/pack"))
 	for _, image := range []string{"pause", "web"} {
 		mustRun(t, exec.Command(state+"/bin/pack", "-o", state+"/"+image+".tar", "-name", "example.com/"+image+":1", "-binary", "/bin/true", "-entrypoint", "/true"))
 	}

@@ -22,7 +22,7 @@ func pathWithVerifier(t *testing.T, verifier string) string {
 	return bin
 }
 
-// The manual's commands for sqv need Debian 13's version, so test/internal/suites/security runs those.
+// The manual's commands for sqv need Debian 13's version, so test/suites/security runs those.
 func TestVerifyBundle_ScriptAndManual(t *testing.T) {
 	prerequisite.Programs(t, "gpgv", "sqv")
 	bundle := buildUbuntuBundle(t)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/features/supply/apt"
 )
 
 func versionCommand(t *testing.T, content, commitTime string) *exec.Cmd {

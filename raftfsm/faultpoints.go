@@ -20,7 +20,7 @@ import (
 // the environment variable TRIPOD_FAULTS says, which is read again and again, so that a
 // test can break a server that runs. Such a program also keeps what it removes from the front of its log, in the file
 // "archive" of the raft directory, one raft.Log as JSON a line. It is for tests
-// (test/linearizability): without the tag none of this is compiled.
+// (test/suites/linearizability): without the tag none of this is compiled.
 const faultsEnv = "TRIPOD_FAULTS"
 
 // faultFile is the content of the file; durations are in nanoseconds.

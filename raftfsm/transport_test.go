@@ -184,7 +184,7 @@ func (p *slimPipeline) Close() error                       { p.once.Do(func() { 
 
 // A sender that goes on after the follower refused a request, when raft reads no answers any more, is told so. Without
 // forward closing the pipeline the third request hangs: seen in a cluster where a follower's disk was full for a
-// moment, which then got no entries until the leader changed (test/linearizability).
+// moment, which then got no entries until the leader changed (test/suites/linearizability).
 func TestPipelineEndsWithARefusal(t *testing.T) {
 	inner := &slimPipeline{sent: make(chan raft.AppendFuture), answered: make(chan raft.AppendFuture), closed: make(chan struct{})}
 	go inner.run()

@@ -6,7 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
-	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
+	"github.com/tripod-cluster/tripod/scheduling/simulation"
 )
 
 // Simulate returns a private copy of the cluster with this scheduler's profiles. Pods that are being bound count on

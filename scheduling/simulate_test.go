@@ -7,8 +7,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
-	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 	"github.com/tripod-cluster/tripod/scheduling/schedtest"
+	"github.com/tripod-cluster/tripod/scheduling/simulation"
 )
 
 func TestSimulate_PredictsTheSchedulerWithoutAffectingIt(t *testing.T) {

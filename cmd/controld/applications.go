@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/cmd/internal/appinstall"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/applications"
+	"github.com/tripod-cluster/tripod/features/supply/intake"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/supply/intake"
 )
 
 func applicationsCommand(f *flags) *cobra.Command {

@@ -9,14 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/backup/catalog"
+	"github.com/tripod-cluster/tripod/features/backup/destination"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/destination"
 )
 
 const backupSetHelp = "SET is an ID that `controld backup list` shows, or latest."

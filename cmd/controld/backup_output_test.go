@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 func TestBackupSet_NamesThePVCWhoseDataIsDamaged(t *testing.T) {

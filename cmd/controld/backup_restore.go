@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/features/restore"
 	"github.com/tripod-cluster/tripod/internal/host/workdir"
-	"github.com/tripod-cluster/tripod/internal/namespacerestore"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 func backupRestoreCommand(f *flags) *cobra.Command {
@@ -109,7 +109,7 @@ func checkBackupRestoreFlags(c *cobra.Command, isSite bool) error {
 			return fmt.Errorf("--%s: %q is not a valid name: use lower-case letters, digits, hyphens and dots", name, value(name))
 		}
 	}
-	return errors.Join(namespacerestore.CheckName(value("namespace")), rejectEmptyLists(c, "include"))
+	return errors.Join(restore.CheckName(value("namespace")), rejectEmptyLists(c, "include"))
 }
 
 func announceRestoredSet(c *cobra.Command, set sitebackup.SetInfo) {
@@ -131,7 +131,7 @@ func makeRestoreDir(stateDir string) (*os.File, error) {
 // saveSetSnapshot writes a set's cluster snapshot to a file in dir. The timeline shows the file's name.
 func saveSetSnapshot(dir, set string, dump func(io.Writer) error) (string, error) {
 	path := filepath.Join(dir, "backup-set-"+set)
-	if err := backup.Download(path, dump); err != nil {
+	if err := snapshot.Download(path, dump); err != nil {
 		return "", fmt.Errorf("download the cluster snapshot of set %s: %w", set, err)
 	}
 	return path, nil

@@ -13,11 +13,11 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
 const listVolumesTimeout = 10 * time.Second

@@ -15,16 +15,16 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/backup/destination"
+	"github.com/tripod-cluster/tripod/features/backup/restic"
+	"github.com/tripod-cluster/tripod/features/backup/sitefiles"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/internal/host/workdir"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/destination"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restic"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/sitefiles"
 )
 
 // siteRestore is `controld backup restore --site`.
@@ -38,8 +38,8 @@ type siteRestore struct {
 
 func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 	o := &r.options
-	o.ConfigPath, o.Revision, o.Amend, o.ReadLiveState = f.config, *r.revision, controlplane.AmendRestoredState, controlplane.ReadLiveState
-	o.CheckSettings = controlplane.CheckFeatureGates
+	o.ConfigPath, o.Revision, o.Amend, o.ReadLiveState = f.config, *r.revision, daemon.AmendRestoredState, daemon.ReadLiveState
+	o.CheckSettings = daemon.CheckFeatureGates
 	if o.Config, err = f.load(); err != nil {
 		return err
 	}

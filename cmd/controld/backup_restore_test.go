@@ -10,10 +10,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
-	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 )
 
 func TestBackupRestore_RejectsAmbiguousFlags(t *testing.T) {

@@ -18,15 +18,15 @@ import (
 	"k8s.io/client-go/util/retry"
 	"k8s.io/component-helpers/storage/volume"
 
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	namespacerestore "github.com/tripod-cluster/tripod/features/restore"
 	"github.com/tripod-cluster/tripod/internal/host/workdir"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/namespacerestore"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
 // restoreStatusTimeout is how long --wait tolerates errors, as during a leader change.

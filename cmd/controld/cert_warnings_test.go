@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // The status warns well before a certificate or CA expires, and names the command to run.

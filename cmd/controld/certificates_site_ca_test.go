@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 func TestStatus_SiteCAWarnings(t *testing.T) {

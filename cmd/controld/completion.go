@@ -6,14 +6,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/features/applications"
+	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/features/supply"
+	"github.com/tripod-cluster/tripod/features/supply/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/supply"
 )
 
 var (
@@ -49,7 +49,7 @@ func listApplications(ctx context.Context) ([]applications.Status, error) {
 // completeSnapshots offers the snapshots on this host. The shell offers files if none of them matches.
 func (f *flags) completeSnapshots(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
 	cfg, _ := f.load()
-	files, _ := backup.List(cfg.SnapshotDirectory)
+	files, _ := snapshot.List(cfg.SnapshotDirectory)
 	for _, file := range files {
 		names = append(names, file.Name)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
@@ -37,7 +37,7 @@ values at its next start.`,
 				}
 			}
 			if check {
-				return controlplane.CheckConfig(cfg, path)
+				return daemon.CheckConfig(cfg, path)
 			}
 			if err := yamlfile.CheckFiles(path); err != nil {
 				return err
@@ -60,7 +60,7 @@ func (f *flags) checkEnrollment(cfg peer.Config) error {
 	if os.Geteuid() != 0 { // The commands tell other users that they need root.
 		return nil
 	}
-	return controlplane.CheckConfigForEnrollment(cfg, f.config)
+	return daemon.CheckConfigForEnrollment(cfg, f.config)
 }
 
 // checkInit is like checkEnrollment for a new cluster.
@@ -68,7 +68,7 @@ func (f *flags) checkInit(cfg peer.Config, emulatedVersion string) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	return controlplane.CheckConfigForInit(cfg, f.config, emulatedVersion)
+	return daemon.CheckConfigForInit(cfg, f.config, emulatedVersion)
 }
 
 // withoutMissingKeys omits an encryption configuration that does not exist yet, because a join or a restore installs it.

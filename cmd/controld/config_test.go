@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 func TestConfigCheck_RejectsWhatTheDaemonRefuses(t *testing.T) {

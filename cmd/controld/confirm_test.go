@@ -18,11 +18,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
+	"github.com/tripod-cluster/tripod/features/upgrade"
 )
 
 // fakeDaemon records whether it gets a changing request. By default it fails most changes, so that a command ends there.

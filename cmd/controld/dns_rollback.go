@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/api/sitedns"
+	"github.com/tripod-cluster/tripod/features/supply/apt"
+	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/sitedns"
-	"github.com/tripod-cluster/tripod/supply/apt"
 )
 
 const lastReleaseWithoutDNSSettings = "0.1.0~2203"

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
-	"github.com/tripod-cluster/tripod/upkeep"
+	"github.com/tripod-cluster/tripod/features/upgrade"
+	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 )
 
 func TestUpgradeBack_WarnsIfTheReleaseIgnoresDNSSettings(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 func TestAwaitRewrite(t *testing.T) {

@@ -9,14 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
-	"github.com/tripod-cluster/tripod/internal/timesync"
-	"github.com/tripod-cluster/tripod/internal/timesync/joinclock"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/timesync"
+	"github.com/tripod-cluster/tripod/features/timesync/joinclock"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // enrollTimeout is how long init and join wait for the cluster.
@@ -63,7 +63,7 @@ func joinCommand(f *flags) *cobra.Command {
 				return err
 			}
 			o := enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: line, Name: name, Advertise: advertise, IgnoredChecks: ignored, Out: out}
-			o.CheckSettings = controlplane.CheckFeatureGates
+			o.CheckSettings = daemon.CheckFeatureGates
 			if proceed, err := confirmJoin(c, o, reset); !proceed {
 				return err
 			}

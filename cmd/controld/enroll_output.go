@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 )
 
 // changeResult is what init, join and recovery-key print with -o json.

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 )
 
 func followCommand(f *flags) *cobra.Command {

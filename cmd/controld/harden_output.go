@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/security"
 )
 
 const standardProfileEffects = `  Secrets are encrypted at rest, and a rollback to an earlier release needs a restore.

@@ -10,12 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/namespacerestore"
+	"github.com/tripod-cluster/tripod/features/restore"
 )
 
 func importCommand() *cobra.Command {
 	var kubeconfig, contextName string
-	var options namespacerestore.ImportOptions
+	var options restore.ImportOptions
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "import",
 		Short: "Copy namespaces from another Kubernetes cluster",
@@ -41,7 +41,7 @@ func importCommand() *cobra.Command {
 	return c
 }
 
-func runImport(c *cobra.Command, kubeconfig, contextName string, options namespacerestore.ImportOptions) error {
+func runImport(c *cobra.Command, kubeconfig, contextName string, options restore.ImportOptions) error {
 	if err := rejectEmptyLists(c, "namespace", "include"); err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func runImport(c *cobra.Command, kubeconfig, contextName string, options namespa
 }
 
 func importStartCommand() *cobra.Command {
-	var options namespacerestore.StartOptions
+	var options restore.StartOptions
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "start",
 		Short: "Start the applications that an import holds",

@@ -15,17 +15,17 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/tripod-cluster/tripod/features/restore"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
-	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
 
 // connectToOldCluster connects with a context of a kubeconfig file. An empty name stands for the current context.
-func connectToOldCluster(path, contextName string) (*namespacerestore.ImportSource, error) {
+func connectToOldCluster(path, contextName string) (*restore.ImportSource, error) {
 	config, err := oldClusterConfig(path, contextName)
 	if err != nil {
 		return nil, fmt.Errorf("read the old cluster's kubeconfig %s: %w", path, err)
 	}
-	old, err := namespacerestore.ConnectReadOnly(config)
+	old, err := restore.ConnectReadOnly(config)
 	if errors.As(err, new(*tls.CertificateVerificationError)) && isLoopbackServer(config.Host) {
 		return nil, fmt.Errorf("the server %s in %s is this host, and its certificate is not the old cluster's: "+
 			"set server to the address of a host of the old control plane", config.Host, path)

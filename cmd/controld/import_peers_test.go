@@ -26,10 +26,10 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
+	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // importPeerVariable makes the test binary run a peer in that directory. A process can have only one API server.
@@ -57,8 +57,8 @@ func runImportPeer(dir string) error {
 		ended <- err
 	}()
 	go func() {
-		options := controlplane.Options{Version: "test", Log: slog.New(slog.DiscardHandler), RuntimeDir: filepath.Join(dir, "run")}
-		ended <- controlplane.Run(context.Background(), cfg, options)
+		options := daemon.Options{Version: "test", Log: slog.New(slog.DiscardHandler), RuntimeDir: filepath.Join(dir, "run")}
+		ended <- daemon.Run(context.Background(), cfg, options)
 	}()
 	return <-ended
 }

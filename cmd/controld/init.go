@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/timesync"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/timesync"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // clusterFlags are the flags that init and preflight share.

@@ -5,14 +5,14 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/whatif/report"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
 func inspectProgram(f *flags) inspect.Program {
@@ -61,7 +61,7 @@ func (localSource) HostLossWarnings(ctx context.Context) (report.Warnings, error
 }
 
 func (s localSource) Report(ctx context.Context) ([]byte, error) {
-	return controlplane.Report(ctx, s.flags.load, version)
+	return daemon.Report(ctx, s.flags.load, version)
 }
 
 func (localSource) DefaultNamespace() (string, error) { return "default", nil }

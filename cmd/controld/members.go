@@ -10,8 +10,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/upkeep"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 )
 
 func memberCommand() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 // notRunningError explains why controld is not running, based on its configuration, its state directory and the last

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 func TestNotRunningError_ReportsCause(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/features/upgrade"
 )
 
 func TestJSONOutput_IsOneDocument(t *testing.T) {

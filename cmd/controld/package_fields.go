@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
 )
 
 func packageFieldsCommand() *cobra.Command {
@@ -18,7 +18,7 @@ func packageFieldsCommand() *cobra.Command {
 		Example: "  controld package-fields",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			fields := controlplane.PackageFields()
+			fields := daemon.PackageFields()
 			for _, name := range slices.Sorted(maps.Keys(fields)) {
 				if _, err := fmt.Fprintf(c.OutOrStdout(), "%s=%s\n", name, fields[name]); err != nil {
 					return err

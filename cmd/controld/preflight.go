@@ -6,11 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 )
 
 func preflightCommand(global *flags) *cobra.Command {
@@ -43,7 +43,7 @@ func preflightCommand(global *flags) *cobra.Command {
 					return err
 				}
 			}
-			o.CheckSettings = controlplane.CheckFeatureGates
+			o.CheckSettings = daemon.CheckFeatureGates
 			report, err := enroll.Preflight(c.Context(), o, joinLine)
 			if err != nil {
 				return err

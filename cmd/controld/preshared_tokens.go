@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 func tokenGenerateCommand() *cobra.Command {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 func TestStatus_ReportsProblemsLagAndMissingCertificates(t *testing.T) {

@@ -12,13 +12,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // restartWait is how long `controld readdress` waits for a daemon that does not respond and may only be restarting.
@@ -79,7 +79,7 @@ controld-readdress.service runs this command.`,
 			if err := enroll.SyncVIPGrant(c.Context(), cfg); err != nil {
 				return err
 			}
-			return controlplane.UpdateReaddressedFiles(cfg, f.config)
+			return daemon.UpdateReaddressedFiles(cfg, f.config)
 		},
 	})
 }

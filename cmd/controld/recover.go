@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 )
 
 func recoverCommand(f *flags) *cobra.Command {
@@ -42,7 +42,7 @@ The exit code is 2 if the cluster runs, but some volumes could not be checked.`,
 			_, err = confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
 				err := enroll.Recover(ctx, enroll.RecoverOptions{
 					Config: cfg, Revision: *rev, AcceptDataLoss: confirmed, DryRun: dryRun, Out: out,
-					Amend: controlplane.ProtectVolumes, ReadLiveState: controlplane.ReadLiveState,
+					Amend: daemon.ProtectVolumes, ReadLiveState: daemon.ReadLiveState,
 				})
 				if errors.Is(err, enroll.ErrNoLiveState) {
 					return cli.PreviewUnavailable(err)

@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // defaultRevisionBump is far more than the number of revisions that a cluster writes between two snapshots.
@@ -142,7 +142,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			o := enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name,
 				Alone: alone, DiscardUnreadableSecrets: discardSecrets,
-				Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, CheckSettings: controlplane.CheckFeatureGates,
+				Amend: daemon.AmendRestoredState, ReadLiveState: daemon.ReadLiveState, CheckSettings: daemon.CheckFeatureGates,
 			}
 			restored, err := confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
 				o.Yes, o.DryRun, o.Out = confirmed, dryRun, out

@@ -8,18 +8,18 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/internal/namespacerestore"
+	"github.com/tripod-cluster/tripod/features/restore"
 )
 
 // namespaceRestore is `controld snapshot restore --namespace`.
 type namespaceRestore struct {
 	source  namespaceSource
-	options namespacerestore.Options
+	options restore.Options
 	// The restore of a backup set uses these optional functions to add the volumes' data.
-	amendPlan   func(plan *namespacerestore.Plan, saved, live *namespacerestore.State) error
-	beforeApply func(*namespacerestore.Plan) error
+	amendPlan   func(plan *restore.Plan, saved, live *restore.State) error
+	beforeApply func(*restore.Plan) error
 }
 
 func (r *namespaceRestore) addFlags(c *cobra.Command) {
@@ -53,7 +53,7 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 		return err
 	}
 	expandPatterns(cluster, r.options.Include, r.options.Exclude)
-	plan, err := namespacerestore.NewPlan(saved, live, r.options)
+	plan, err := restore.NewPlan(saved, live, r.options)
 	if err == nil && r.amendPlan != nil {
 		err = r.amendPlan(plan, saved, live)
 	}
@@ -92,7 +92,7 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 func (r *namespaceRestore) recordInTimeline(c *cobra.Command, f *flags, snapshot string) {
 	cfg, err := f.load()
 	if err == nil {
-		err = controlplane.RecordNamespaceRestore(cfg, r.source.namespace, snapshot)
+		err = daemon.RecordNamespaceRestore(cfg, r.source.namespace, snapshot)
 	}
 	if err != nil {
 		c.PrintErrf("note: the restore is missing from the timeline of `controld report`: %v\n", err)
@@ -109,7 +109,7 @@ func rejectEmptyLists(c *cobra.Command, names ...string) error {
 	return nil
 }
 
-func expandPatterns(cluster *namespacerestore.Cluster, lists ...[]string) {
+func expandPatterns(cluster *restore.Cluster, lists ...[]string) {
 	for _, patterns := range lists {
 		for i, pattern := range patterns {
 			patterns[i] = cluster.ExpandPattern(pattern)
@@ -117,8 +117,8 @@ func expandPatterns(cluster *namespacerestore.Cluster, lists ...[]string) {
 	}
 }
 
-func stepPrinter(c *cobra.Command) namespacerestore.Progress {
-	return func(step *namespacerestore.Step, retrying bool) {
+func stepPrinter(c *cobra.Command) restore.Progress {
+	return func(step *restore.Step, retrying bool) {
 		if !cli.JSON(c) {
 			step.Print(c.OutOrStdout(), retrying)
 		}

@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // restoredDaemon answers as a peer that has just been restored. The word of each token is its role.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/host/sandbox"
@@ -56,7 +56,7 @@ command.`,
 			}()
 			heap.Bound()
 			load := func() (peer.Config, error) { return peer.LoadConfig(f.config) }
-			if err := controlplane.Run(c.Context(), cfg, controlplane.Options{Version: version, Log: log, Load: load, ConfigPath: f.config}); err != nil {
+			if err := daemon.Run(c.Context(), cfg, daemon.Options{Version: version, Log: log, Load: load, ConfigPath: f.config}); err != nil {
 				err = sandbox.ExplainUnreachable(err, cfg.StateDir, filepath.Dir(peer.DefaultConfigPath))
 				return fmt.Errorf("run: %w", peer.WithOwnershipHint(err, cfg.StateDir))
 			}

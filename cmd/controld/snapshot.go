@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/backup"
-	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
+	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
@@ -118,7 +118,7 @@ func moveFile(from, to string) error {
 // placed is a snapshot and where it is.
 type placed struct {
 	Place string `json:"place"` // "directory", "s3", "ssh"
-	backup.File
+	snapshot.File
 }
 
 // whose names a snapshot's cluster for a reader; own is the present one's ID, empty when
@@ -150,15 +150,15 @@ func listCommand(f *flags) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 			defer cancel()
-			local, err := backup.List(cfg.SnapshotDirectory)
+			local, err := snapshot.List(cfg.SnapshotDirectory)
 			if err != nil {
 				return err
 			}
-			var owners backup.Owners
+			var owners snapshot.Owners
 			owners.ResolveIn(ctx, cfg.SnapshotDirectory, local)
 			all := []placed{}
 			for _, s := range local {
-				all = append(all, placed{backup.Local, s})
+				all = append(all, placed{snapshot.Local, s})
 			}
 			var failed error
 			for _, d := range cfg.SnapshotDestinations() {
@@ -174,7 +174,7 @@ func listCommand(f *flags) *cobra.Command {
 				t := cli.NewTable(w, "SNAPSHOT", "TAKEN", "REVISION", "BYTES", "CLUSTER")
 				for _, s := range all {
 					name := s.Name
-					if s.Place != backup.Local {
+					if s.Place != snapshot.Local {
 						name = s.Place + ":" + name
 					}
 					fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%s\n", name, s.Taken.Format(time.RFC3339), s.Revision, s.Bytes, whose(s.Cluster, st.ClusterID))
@@ -191,7 +191,7 @@ func listCommand(f *flags) *cobra.Command {
 func fetch(ctx context.Context, cfg peer.Config, ref string) (string, func(), error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchFor)
 	defer cancel()
-	return backup.Fetch(ctx, ref, cfg.SnapshotDirectory, cfg.StateDir, cfg.SnapshotDestinations())
+	return snapshot.Fetch(ctx, ref, cfg.SnapshotDirectory, cfg.StateDir, cfg.SnapshotDestinations())
 }
 
 const whichSnapshot = "SNAPSHOT is a file, or a name that `controld snapshot list` shows."

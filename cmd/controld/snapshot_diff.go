@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/restore"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
-	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
 
 func snapshotDiffCommand(f *flags) *cobra.Command {
@@ -35,15 +35,15 @@ func snapshotDiffCommand(f *flags) *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !c.Flags().Changed("namespace") {
-				return source.withSnapshot(c, f, args[0], func(s namespacerestore.Source) error { return printChangedNamespaces(c, s) })
+				return source.withSnapshot(c, f, args[0], func(s restore.Source) error { return printChangedNamespaces(c, s) })
 			}
 			_, saved, live, err := source.load(c, f, args[0])
 			if err != nil {
 				return err
 			}
-			differences := namespacerestore.Compare(saved, live)
+			differences := restore.Compare(saved, live)
 			return cli.Print(c, differences, func(w io.Writer) error {
-				namespacerestore.PrintDifferences(w, differences)
+				restore.PrintDifferences(w, differences)
 				return nil
 			})
 		},
@@ -62,12 +62,12 @@ type namespaceSource struct {
 }
 
 // load reads the namespace from the snapshot and from the cluster, as the administrator.
-func (s namespaceSource) load(c *cobra.Command, f *flags, snapshot string) (cluster *namespacerestore.Cluster, saved, live *namespacerestore.State, err error) {
-	if err := namespacerestore.CheckName(s.namespace); err != nil {
+func (s namespaceSource) load(c *cobra.Command, f *flags, snapshot string) (cluster *restore.Cluster, saved, live *restore.State, err error) {
+	if err := restore.CheckName(s.namespace); err != nil {
 		return nil, nil, nil, err
 	}
-	err = s.withSnapshot(c, f, snapshot, func(source namespacerestore.Source) (err error) {
-		saved, err = namespacerestore.ReadSnapshot(c.Context(), source, s.namespace)
+	err = s.withSnapshot(c, f, snapshot, func(source restore.Source) (err error) {
+		saved, err = restore.ReadSnapshot(c.Context(), source, s.namespace)
 		return err
 	})
 	if err == nil {
@@ -82,16 +82,16 @@ func (s namespaceSource) load(c *cobra.Command, f *flags, snapshot string) (clus
 // adminKubeconfigPath is a variable for tests.
 var adminKubeconfigPath = peer.AdminKubeconfig
 
-func connectAsAdmin() (*namespacerestore.Cluster, error) {
+func connectAsAdmin() (*restore.Cluster, error) {
 	config, err := adminRESTConfig()
 	if err != nil {
 		return nil, err
 	}
-	cluster, err := namespacerestore.Connect(config)
+	cluster, err := restore.Connect(config)
 	if err != nil {
 		return nil, err
 	}
-	cluster.Admission, cluster.ShowProgress = controlplane.RestoreAdmission{}, cli.Watch(os.Stderr, 0).Show
+	cluster.Admission, cluster.ShowProgress = daemon.RestoreAdmission{}, cli.Watch(os.Stderr, 0).Show
 	return cluster, nil
 }
 
@@ -104,7 +104,7 @@ func adminRESTConfig() (*rest.Config, error) {
 	return config, nil
 }
 
-func printChangedNamespaces(c *cobra.Command, source namespacerestore.Source) error {
+func printChangedNamespaces(c *cobra.Command, source restore.Source) error {
 	cluster, err := connectAsAdmin()
 	if err != nil {
 		return err
@@ -113,11 +113,11 @@ func printChangedNamespaces(c *cobra.Command, source namespacerestore.Source) er
 	if err != nil {
 		return err
 	}
-	return cli.Print(c, summaries, func(w io.Writer) error { namespacerestore.PrintSummaries(w, summaries); return nil })
+	return cli.Print(c, summaries, func(w io.Writer) error { restore.PrintSummaries(w, summaries); return nil })
 }
 
 // withSnapshot fetches a snapshot, and keeps it and its keys available while use runs.
-func (s namespaceSource) withSnapshot(c *cobra.Command, f *flags, snapshot string, use func(namespacerestore.Source) error) error {
+func (s namespaceSource) withSnapshot(c *cobra.Command, f *flags, snapshot string, use func(restore.Source) error) error {
 	cfg, err := f.load()
 	if err != nil {
 		return err
@@ -137,10 +137,10 @@ func (s namespaceSource) withSnapshot(c *cobra.Command, f *flags, snapshot strin
 		return err
 	}
 	defer done()
-	source := namespacerestore.Source{
+	source := restore.Source{
 		Path: path, SkipHashCheck: s.skipHashCheck, DiscardSecrets: s.discardSecrets, DocumentKey: seal.Key,
-		NewDecrypt: func(document []byte) namespacerestore.Decrypt {
-			return controlplane.SnapshotDecrypter(ctx, cfg, document, key)
+		NewDecrypt: func(document []byte) restore.Decrypt {
+			return daemon.SnapshotDecrypter(ctx, cfg, document, key)
 		},
 	}
 	return use(source)

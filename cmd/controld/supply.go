@@ -16,12 +16,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/features/supply"
+	"github.com/tripod-cluster/tripod/features/supply/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/features/supply/intake"
+	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/host/osrelease"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/supply"
-	"github.com/tripod-cluster/tripod/supply/intake"
-	"github.com/tripod-cluster/tripod/upkeep"
 )
 
 // supplyClient returns a client for the local peer's supply. It fails if controld is not running on this host.

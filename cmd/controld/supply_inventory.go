@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
+	"github.com/tripod-cluster/tripod/features/supply/bundle/inventory"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 

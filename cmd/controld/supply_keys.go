@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
-	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/features/supply"
+	"github.com/tripod-cluster/tripod/features/supply/bundle/signingkeys"
 )
 
 func supplyKeysCommand(f *flags) *cobra.Command {

@@ -13,14 +13,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 func supportBundleCommand(f *flags) *cobra.Command {
-	options := controlplane.SupportBundleOptions{Version: version}
+	options := daemon.SupportBundleOptions{Version: version}
 	var maxSize string
 	c := cli.Exporting(&cobra.Command{
 		Use:   "support-bundle FILE",
@@ -42,7 +42,7 @@ report or the journals.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			options.MaxBytes, options.Progress = peer.Size(maxSize).Bytes(), c.ErrOrStderr()
 			switch {
-			case options.MaxBytes < controlplane.MinSupportBundleBytes:
+			case options.MaxBytes < daemon.MinSupportBundleBytes:
 				return fmt.Errorf("--max-size %q is not a size of at least 1Mi, such as 50Mi or 2Gi", maxSize)
 			case options.Timeout <= 0:
 				return errors.New("--timeout must be a positive duration, such as 5m")
@@ -66,12 +66,12 @@ report or the journals.`,
 	return c
 }
 
-func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path string, options controlplane.SupportBundleOptions) error {
+func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path string, options daemon.SupportBundleOptions) error {
 	ctx, stop := cancelOnHangup(ctx) // A lost SSH session must not leave a temporary file behind.
 	defer stop()
-	var result controlplane.SupportBundleResult
+	var result daemon.SupportBundleResult
 	err := createPrivateFile(path, func(w io.Writer) (err error) {
-		result, err = controlplane.WriteSupportBundle(ctx, cfg, w, options)
+		result, err = daemon.WriteSupportBundle(ctx, cfg, w, options)
 		return err
 	})
 	if err != nil {

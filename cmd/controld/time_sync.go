@@ -4,8 +4,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
-	"github.com/tripod-cluster/tripod/internal/timesync"
 )
 
 func timeSyncCommand() *cobra.Command {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/features/upgrade"
 )
 
 func TestOutcome_CancelledUpgradeDoesNotClaimTheVersion(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/features/upgrade"
 )
 
 func TestPrintOutcome_ReportsHostsUnchangedOnlyWithoutRestore(t *testing.T) {

@@ -10,11 +10,11 @@ import (
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 )
 
 func verifyCommand(f *flags) *cobra.Command {
@@ -57,7 +57,7 @@ func verifyCommand(f *flags) *cobra.Command {
 				return err
 			}
 			defer done()
-			r, err := controlplane.VerifySnapshot(c.Context(), cfg, path, skip, key)
+			r, err := daemon.VerifySnapshot(c.Context(), cfg, path, skip, key)
 			if err != nil {
 				return err
 			}
@@ -73,7 +73,7 @@ func verifyCommand(f *flags) *cobra.Command {
 }
 
 // verifyOutcome returns an error unless the report shows a snapshot that is fully usable.
-func verifyOutcome(r backup.Report, withKey bool) error {
+func verifyOutcome(r snapshot.Report, withKey bool) error {
 	switch {
 	case withKey && !r.Document.Found:
 		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the snapshot has no sealed document for the recovery key to decrypt"))
@@ -89,7 +89,7 @@ func verifyOutcome(r backup.Report, withKey bool) error {
 	return nil
 }
 
-func printReport(w io.Writer, r backup.Report) error {
+func printReport(w io.Writer, r snapshot.Report) error {
 	if err := printInfo(w, r.Info); err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func printReport(w io.Writer, r backup.Report) error {
 
 // describeSealedDocument summarizes a snapshot's sealed document, which holds the CAs and encryption keys in encrypted
 // form.
-func describeSealedDocument(d backup.Document) string {
+func describeSealedDocument(d snapshot.Document) string {
 	switch {
 	case !d.Found:
 		return "none: to restore on new hosts, a copy of /var/lib/controld/pki is needed"

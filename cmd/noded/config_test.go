@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 func TestConfigCheck_OnAJoinedNode(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/disks/pools"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
+	"github.com/tripod-cluster/tripod/features/disks/pools"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 // An operator who resets a host in order to rejoin it expects to keep the volume data.
@@ -27,7 +27,7 @@ func TestReset_DeletesVolumesOnlyOnRequest(t *testing.T) {
 	}
 	for _, deleteVolumes := range []bool{false, true} {
 		var out bytes.Buffer
-		if err := noded.ResetStorage(t.Context(), cfg, deleteVolumes, &out); err != nil {
+		if err := daemon.ResetStorage(t.Context(), cfg, deleteVolumes, &out); err != nil {
 			t.Fatal(err)
 		}
 		if left, err := removeState(cfg); err != nil || len(left) > 0 {

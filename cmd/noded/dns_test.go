@@ -14,7 +14,7 @@ import (
 // address for one that nobody has.
 func TestNodedAnswersNames(t *testing.T) {
 	all := []string{modes.NFTables, modes.IPTables}
-	if ipvs.Present() { // as in test/guest's kernel
+	if ipvs.Present() { // as in test/harness/guest's kernel
 		all = append(all, modes.IPVS)
 	}
 	for _, mode := range all {

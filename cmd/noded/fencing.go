@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 const fencingAgentHint = "noded starts it while fencing is enabled; see `controld fencing status` on a peer, and `systemctl status noded noded-fencing`"
@@ -48,7 +48,7 @@ func fencingRunCommand(load func() (config.Config, error)) *cobra.Command {
 		Long:    "Run the fencing agent in the foreground. noded-fencing.service runs this\ncommand.",
 		Example: "  noded fencing run",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return noded.RunFencingAgent(cmd.Context(), load) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return daemon.RunFencingAgent(cmd.Context(), load) },
 	})
 }
 

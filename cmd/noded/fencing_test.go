@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 )
 
 func TestFencingStatus_OutputAndExitCode(t *testing.T) {

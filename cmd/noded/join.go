@@ -14,14 +14,14 @@ import (
 	"github.com/spf13/cobra"
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/timesync"
-	"github.com/tripod-cluster/tripod/internal/timesync/joinclock"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
+	"github.com/tripod-cluster/tripod/features/timesync"
+	"github.com/tripod-cluster/tripod/features/timesync/joinclock"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 // joinFlags are the flags of `noded join`.
@@ -110,7 +110,7 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 	if result.Node, err = nodeName(f.name, cfg); err != nil {
 		return result, err
 	}
-	if err := noded.Check(cfg); err != nil {
+	if err := daemon.Check(cfg); err != nil {
 		return result, err
 	}
 	paths := bootstrap.Paths{Root: cfg.StateDir}
@@ -119,15 +119,15 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 		return result, err
 	}
 	joined := paths.JoinCompleted()
-	var status noded.Status
+	var status daemon.Status
 	o := bootstrap.Options{
 		CheckHost: func(ctx context.Context, cluster bootstrap.Cluster) error {
-			report := f.tolerate(noded.Preflight{Config: cfg, Cluster: cluster}.ForJoin(ctx), joined)
+			report := f.tolerate(daemon.Preflight{Config: cfg, Cluster: cluster}.ForJoin(ctx), joined)
 			result.Warnings = report.With(health.StatusWarning)
 			return enforcePreflight(report, progress)
 		},
 		Running: func(ctx context.Context) (_ bootstrap.Running, err error) {
-			status, err = noded.GetStatus(ctx)
+			status, err = daemon.GetStatus(ctx)
 			return bootstrap.Running{Changed: status.Changed, Absent: status.Absent, Problem: f.blockingProblem(status, joined)}, err
 		},
 		ToleratedPressure: f.toleratedPressure(joined),
@@ -187,7 +187,7 @@ func enforcePreflight(report health.Report, progress io.Writer) error {
 }
 
 // blockingProblem returns the problem in a status that makes the join fail if it lasts, or "".
-func (f joinFlags) blockingProblem(s noded.Status, joined bool) string {
+func (f joinFlags) blockingProblem(s daemon.Status, joined bool) string {
 	switch {
 	case s.Sandbox != "" && !s.SandboxPending:
 		return s.Sandbox
@@ -208,7 +208,7 @@ func (f joinFlags) toleratedPressure(joined bool) []v1.NodeConditionType {
 }
 
 // toleratedProblems returns warnings for the problems that did not stop a join.
-func toleratedProblems(s noded.Status) (report health.Report) {
+func toleratedProblems(s daemon.Status) (report health.Report) {
 	const fix = "see `noded status`"
 	for _, pressure := range s.Pressures {
 		report = append(report, health.CheckPressure.Warn(pressure, fix))

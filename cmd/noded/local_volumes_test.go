@@ -17,9 +17,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 
-	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/disks/driver"
-	"github.com/tripod-cluster/tripod/disks/images"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/features/disks/driver"
+	"github.com/tripod-cluster/tripod/features/disks/images"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"

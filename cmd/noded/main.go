@@ -14,11 +14,11 @@ import (
 	"k8s.io/component-base/version"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/disks/capture"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
+	"github.com/tripod-cluster/tripod/features/backup/transfer"
+	"github.com/tripod-cluster/tripod/features/disks/capture"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/transfer"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 // exitCode is an error that only sets the exit status: what it means is printed already.
@@ -88,7 +88,7 @@ at its next start.`,
 			}
 			if check {
 				if err == nil {
-					err = noded.CheckStart(c)
+					err = daemon.CheckStart(c)
 				}
 				return err
 			}

@@ -3,7 +3,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/api/disks"
 )
 
 func printDiskPoolRows(all []disks.Pool, row func(k, format string, args ...any)) {

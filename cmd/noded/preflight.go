@@ -9,12 +9,12 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 func preflightCommand(load func() (config.Config, error)) *cobra.Command {
@@ -49,7 +49,7 @@ The exit status is 1 if a check failed. Warnings do not affect it.`,
 				}
 				cluster.Peers = []string{peer}
 			}
-			report := noded.Preflight{Config: cfg, Cluster: cluster}.All(cmd.Context())
+			report := daemon.Preflight{Config: cfg, Cluster: cluster}.All(cmd.Context())
 			return append(report, checkNodeName(cfg)).Print(cmd.OutOrStdout(), cli.Format(cmd))
 		},
 	})

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/noded"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 )
 
 func TestJoinPreflight_StopsOnlyNewHosts(t *testing.T) {
@@ -32,7 +32,7 @@ func TestPeerArgument_NeverRepeatsAToken(t *testing.T) {
 }
 
 func TestJoin_OnlyWarnsOfPressureAndReachabilityIfJoinedOrIgnored(t *testing.T) {
-	status := noded.Status{Pressures: []string{"DiskPressure"}, Reachability: &noded.Reachability{Address: "192.0.2.14:10250"}}
+	status := daemon.Status{Pressures: []string{"DiskPressure"}, Reachability: &daemon.Reachability{Address: "192.0.2.14:10250"}}
 	for _, c := range []struct {
 		ignored          []string
 		joined, wantStop bool

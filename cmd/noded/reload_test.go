@@ -22,12 +22,12 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/dataplane/ipvs"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 // daemonEnv makes a process of the test binary noded itself.
@@ -191,7 +191,7 @@ func (n *node) until(what string, cond func() bool) {
 
 // mode is the service mode that noded says is in force, "" until its Service is programmed.
 func (n *node) mode() string {
-	sock := fmt.Sprintf("/proc/%d/root%s", n.cmd.Process.Pid, noded.StatusSocket)
+	sock := fmt.Sprintf("/proc/%d/root%s", n.cmd.Process.Pid, daemon.StatusSocket)
 	c := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", sock)
 	}}}
@@ -200,7 +200,7 @@ func (n *node) mode() string {
 		return ""
 	}
 	defer r.Body.Close()
-	var s noded.Status
+	var s daemon.Status
 	if err := json.NewDecoder(r.Body).Decode(&s); err != nil || s.Services != 1 || s.ServicesBad > 0 {
 		return ""
 	}
@@ -303,7 +303,7 @@ func (n *node) drive() (end func()) {
 
 // A reload moves Services to the mode that the file says, there and back, while they answer; a file or a mode that
 // cannot be had leaves everything as it was and is named in the journal. On a kernel without IPVS mode ipvs is one
-// that cannot be had; in test/guest's kernel it can.
+// that cannot be had; in test/harness/guest's kernel it can.
 func TestReloadSwitchesTheServiceModeAndLeavesNothingOfTheOld(t *testing.T) {
 	n := newNode(t)
 	n.configure("{mode: iptables}")

@@ -19,10 +19,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
-	"github.com/tripod-cluster/tripod/disks/pools"
-	"github.com/tripod-cluster/tripod/internal/timesync"
-	"github.com/tripod-cluster/tripod/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/dataplane/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/features/disks/pools"
+	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -35,7 +36,6 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 	"github.com/tripod-cluster/tripod/nodeagent/server"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 func resetCommand(load func() (config.Config, error)) *cobra.Command {
@@ -69,7 +69,7 @@ func resetCommand(load func() (config.Config, error)) *cobra.Command {
 			}
 			plan := cli.Plan{
 				Effects: what,
-				Preview: func(io.Writer) error { return noded.CheckFencingReset() },
+				Preview: func(io.Writer) error { return daemon.CheckFencingReset() },
 				Unattended: func() error { // Scripts for earlier releases may send the answer through a pipe.
 					if !cli.Ask(cmd, cmd.OutOrStdout(), what+" Continue?") {
 						return cli.ErrDeclined
@@ -100,7 +100,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	if saved, err := paths.LoadNetworks(); err == nil {
 		clusterCIDRs = slices.Concat(saved.Pods, cfg.Networks().Pods)
 	}
-	if err := noded.CheckFencingReset(); err != nil {
+	if err := daemon.CheckFencingReset(); err != nil {
 		return err
 	}
 	// A noded that runs on would undo the rest.
@@ -119,7 +119,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 		}
 		fmt.Fprintf(out, "%s: done\n", what)
 	}
-	if err := noded.PrepareFencingReset(ctx); err != nil {
+	if err := daemon.PrepareFencingReset(ctx); err != nil {
 		return err
 	}
 	stopErr := stopPods(ctx, cfg.CRIEndpoint, certErr == nil)
@@ -128,15 +128,15 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 		fmt.Fprintf(out, "cannot notify the cluster; it will detect within a minute that this node has stopped: %v\n", err)
 	}
 	step("remove volumes", removeVolumes(cfg))
-	step("release local PersistentVolumes", noded.ResetStorage(ctx, cfg, clear, out))
-	step("release LoadBalancer IPs", noded.ResetBalancers(cfg))
-	step("remove device plugin sockets", noded.ResetDevices())
-	step("remove containerd's registry mirror configuration", noded.ResetSupply())
+	step("release local PersistentVolumes", daemon.ResetStorage(ctx, cfg, clear, out))
+	step("release LoadBalancer IPs", daemon.ResetBalancers(cfg))
+	step("remove device plugin sockets", daemon.ResetDevices())
+	step("remove containerd's registry mirror configuration", daemon.ResetSupply())
 	step("remove chrony's configuration for the cluster", timesync.Local().Reset(ctx, "noded"))
 	step("remove Service rules", cleanRules(ctx, cfg))
 	// Pods that still run keep their isolation, and the runtime needs the CNI configuration and plugins to stop them later.
 	if stopErr == nil {
-		step("stop the fencing agent", noded.ResetFencing(ctx))
+		step("stop the fencing agent", daemon.ResetFencing(ctx))
 		step("remove NetworkPolicy rules", guard.Remove())
 		step("remove bandwidth limits", bandwidth.Reset())
 		step("remove the pod network", errors.Join(network.ResetCluster(cfg.Network.CNIConfDir, clusterCIDRs), network.RemovePluginLinks(cfg.Network.CNIBinDirs)))
@@ -218,8 +218,8 @@ func removeVolumes(cfg config.Config) error {
 	if rt != nil {
 		mounter = images.NewMounter(rt, rt.Conn())
 	}
-	m := volumes.New(filepath.Join(cfg.StateDir, "pods"), nil, mounter, nil, slog.Default(), noded.VolumeKindsForCleanup(cfg, slog.Default())...)
-	m.KubeletPods = noded.KubeletPods
+	m := volumes.New(filepath.Join(cfg.StateDir, "pods"), nil, mounter, nil, slog.Default(), daemon.VolumeKindsForCleanup(cfg, slog.Default())...)
+	m.KubeletPods = daemon.KubeletPods
 	var errs []error
 	for _, uid := range m.Pods() {
 		errs = append(errs, m.Release(context.Background(), uid))
@@ -228,7 +228,7 @@ func removeVolumes(cfg config.Config) error {
 }
 
 func cleanRules(ctx context.Context, cfg config.Config) error {
-	o := noded.PlaneOptions(cfg, nil, slog.Default())
+	o := daemon.PlaneOptions(cfg, nil, slog.Default())
 	b, err := modes.Open(o)
 	if err != nil {
 		return err

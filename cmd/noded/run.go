@@ -4,8 +4,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 func runCommand(load func() (config.Config, error)) *cobra.Command {
@@ -20,7 +20,7 @@ func runCommand(load func() (config.Config, error)) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return noded.Run(cmd.Context(), cfg, load)
+			return daemon.Run(cmd.Context(), cfg, load)
 		},
 	})
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/noded"
 )
 
 func statusCommand(load func() (config.Config, error)) *cobra.Command {
@@ -35,8 +35,8 @@ Exit codes:
   noded status -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			s, err := noded.GetStatus(cmd.Context())
-			if err != nil && !errors.Is(err, fs.ErrPermission) && !noded.IsNotRunning(err) {
+			s, err := daemon.GetStatus(cmd.Context())
+			if err != nil && !errors.Is(err, fs.ErrPermission) && !daemon.IsNotRunning(err) {
 				return fmt.Errorf("noded is running, but its state is unknown: %w: try again, and see `journalctl -u noded`", err)
 			}
 			var causes []string
@@ -46,7 +46,7 @@ Exit codes:
 			s.Health = slices.Insert(s.HealthWarnings(time.Now()), 0, health.FromMessages(health.NodedNotRunning, s.Node, causes...)...)
 			problems := s.Problems(time.Now())
 			result := struct {
-				noded.Status
+				daemon.Status
 				Problems []string `json:"problems"`
 			}{s, problems}
 			if err := cli.Print(cmd, result, func(w io.Writer) error { printStatus(w, s); return nil }); err != nil {
@@ -65,8 +65,8 @@ Exit codes:
 }
 
 // offline says what the disk tells of a node whose noded does not answer.
-func offline(load func() (config.Config, error), cause error) (noded.Status, []string) {
-	s := noded.Status{Version: version.Get().GitVersion, Ready: "Unknown"}
+func offline(load func() (config.Config, error), cause error) (daemon.Status, []string) {
+	s := daemon.Status{Version: version.Get().GitVersion, Ready: "Unknown"}
 	if errors.Is(cause, fs.ErrPermission) {
 		return s, []string{"only root may query noded: use sudo"}
 	}
@@ -93,7 +93,7 @@ func offline(load func() (config.Config, error), cause error) (noded.Status, []s
 	return s, []string{"noded is not running: run `systemctl enable --now noded`, and see `journalctl -u noded`"}
 }
 
-func printStatus(out io.Writer, s noded.Status) {
+func printStatus(out io.Writer, s daemon.Status) {
 	w := cli.NewTable(out)
 	row := func(k, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", k, fmt.Sprintf(format, args...)) }
 	if s.Node != "" {
@@ -133,7 +133,7 @@ func printStatus(out io.Writer, s noded.Status) {
 		row("configuration", "changed in the file but not yet in effect: %s: run `systemctl restart noded`; pods keep running", strings.Join(s.Changed, ", "))
 	}
 	if s.Joined {
-		row("certificates", "client until %s, serving until %s", noded.FormatTime(s.ClientCert), noded.FormatTime(s.ServingCert))
+		row("certificates", "client until %s, serving until %s", daemon.FormatTime(s.ClientCert), daemon.FormatTime(s.ServingCert))
 	}
 	w.Flush()
 	fmt.Fprint(out, health.Format("! ", health.Problems(s.Health)), health.Format("warning: ", health.Advice(s.Health)))

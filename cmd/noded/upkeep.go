@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
+	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
-	"github.com/tripod-cluster/tripod/noded"
-	"github.com/tripod-cluster/tripod/upkeep"
 )
 
 func upkeepCommand() *cobra.Command {
@@ -22,7 +22,7 @@ assigned to this host. noded-upkeep.service runs this command automatically.`,
 		Example: "  noded upkeep",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return upkeep.Agent{Place: noded.Upkeep, Log: journal.New(nil), Serves: checkHealthAfterUpgrade}.Run(c.Context())
+			return upkeep.Agent{Place: daemon.Upkeep, Log: journal.New(nil), Serves: checkHealthAfterUpgrade}.Run(c.Context())
 		},
 	})
 }
@@ -30,7 +30,7 @@ assigned to this host. noded-upkeep.service runs this command automatically.`,
 // checkHealthAfterUpgrade is the health check after an upgrade. It requires only that noded can run pods and that the Node is
 // Ready.
 func checkHealthAfterUpgrade(ctx context.Context) error {
-	s, err := noded.GetStatus(ctx)
+	s, err := daemon.GetStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func checkHealthAfterUpgrade(ctx context.Context) error {
 }
 
 // checkCanRunPods does not rely on the Ready condition alone, which stays True for a grace period after a restart.
-func checkCanRunPods(s noded.Status) error {
+func checkCanRunPods(s daemon.Status) error {
 	if why := cmp.Or(s.SyncLoop, s.RuntimeProblem, s.Sandbox, s.Network, s.Proxy); why != "" {
 		return errors.New(why)
 	}

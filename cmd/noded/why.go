@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/noded"
+	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 )
 
 func whyCommand() *cobra.Command {
@@ -32,11 +32,11 @@ The exit code is 0 if the connection is allowed, and 1 if it is denied.`,
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := noded.AskConnection(cmd.Context(), args[0], args[1])
+			v, err := daemon.AskConnection(cmd.Context(), args[0], args[1])
 			switch {
 			case errors.Is(err, fs.ErrPermission):
 				return errors.New("only root may query noded: use sudo")
-			case noded.IsNotRunning(err):
+			case daemon.IsNotRunning(err):
 				return errors.New("noded is not running on this host: run `systemctl start noded`")
 			case err != nil:
 				return err

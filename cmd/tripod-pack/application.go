@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/pack"
-	"github.com/tripod-cluster/tripod/pack/application"
+	"github.com/tripod-cluster/tripod/cmd/tripod-pack/pack"
+	"github.com/tripod-cluster/tripod/cmd/tripod-pack/pack/application"
 )
 
 func applicationCommand() *cobra.Command {

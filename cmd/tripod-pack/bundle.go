@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/pack"
+	"github.com/tripod-cluster/tripod/cmd/tripod-pack/pack"
 )
 
 func keyCommand() *cobra.Command {

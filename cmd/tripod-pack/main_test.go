@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	pt "github.com/tripod-cluster/tripod/pack/packtest"
+	pt "github.com/tripod-cluster/tripod/cmd/tripod-pack/pack/packtest"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
-	"github.com/tripod-cluster/tripod/internal/bundle/updatebundle"
-	"github.com/tripod-cluster/tripod/pack"
-	"github.com/tripod-cluster/tripod/pack/application"
-	"github.com/tripod-cluster/tripod/supply/archive"
+	"github.com/tripod-cluster/tripod/cmd/tripod-pack/pack"
+	"github.com/tripod-cluster/tripod/cmd/tripod-pack/pack/application"
+	"github.com/tripod-cluster/tripod/features/supply/archive"
+	"github.com/tripod-cluster/tripod/features/supply/bundle/inventory"
+	"github.com/tripod-cluster/tripod/features/supply/bundle/updatebundle"
 )
 
 func reduceCommand() *cobra.Command {

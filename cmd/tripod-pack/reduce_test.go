@@ -13,11 +13,11 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	pt "github.com/tripod-cluster/tripod/cmd/tripod-pack/pack/packtest"
+	"github.com/tripod-cluster/tripod/features/supply"
+	"github.com/tripod-cluster/tripod/features/supply/intake"
+	"github.com/tripod-cluster/tripod/features/supply/supplytest"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
-	pt "github.com/tripod-cluster/tripod/pack/packtest"
-	"github.com/tripod-cluster/tripod/supply"
-	"github.com/tripod-cluster/tripod/supply/intake"
-	"github.com/tripod-cluster/tripod/supply/supplytest"
 )
 
 // baseLayer does not compress, like a layer from a registry.

@@ -26,9 +26,9 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/clock"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
+	"github.com/tripod-cluster/tripod/api/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )

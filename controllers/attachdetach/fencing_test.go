@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/api/fencing/fencednode"
 )
 
 func TestMayDetach_FencedNodeReleasesOnlyListedVolumes(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/network-policy-api/apis/v1alpha2"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/netpolicy/kube"
+	"github.com/tripod-cluster/tripod/dataplane/netpolicy/kube"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"sigs.k8s.io/network-policy-api/apis/v1alpha2"
 
-	"github.com/tripod-cluster/tripod/netpolicy/kube"
+	"github.com/tripod-cluster/tripod/dataplane/netpolicy/kube"
 )
 
 func TestCRD_IsValidAndCoversEveryField(t *testing.T) {

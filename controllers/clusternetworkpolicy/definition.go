@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
-	"github.com/tripod-cluster/tripod/netpolicy/kube"
+	"github.com/tripod-cluster/tripod/dataplane/netpolicy/kube"
 )
 
 // DefinitionName is the name of the ClusterNetworkPolicy CRD.

@@ -12,7 +12,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/netpolicy/kube"
+	"github.com/tripod-cluster/tripod/dataplane/netpolicy/kube"
 )
 
 // Calico's manifest has its own version of the definition.

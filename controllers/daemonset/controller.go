@@ -20,13 +20,13 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 	"k8s.io/utils/clock"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
+	"github.com/tripod-cluster/tripod/api/autoscaling"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
-	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("DaemonSet")

@@ -9,8 +9,8 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"k8s.io/klog/v2"
 
+	"github.com/tripod-cluster/tripod/api/autoscaling"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
 // automatic are the taints that every daemon pod tolerates for good: it is not

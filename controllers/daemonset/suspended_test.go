@@ -6,7 +6,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
+	"github.com/tripod-cluster/tripod/api/autoscaling"
 )
 
 func TestFit_SkipsASuspendedNodeUntilItHasBooted(t *testing.T) {

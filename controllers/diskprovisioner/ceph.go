@@ -17,10 +17,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/storage/volume"
 
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/ceph"
-	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/features/ceph"
 )
 
 // cephLocation takes the place of a node's name for the volumes and snapshots on Ceph. No Node can have this name.

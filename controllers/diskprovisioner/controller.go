@@ -19,13 +19,13 @@ import (
 	"k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/clock"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
-	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
 // Provisioner is the provisioner name that StorageClasses use to select this controller.

@@ -22,8 +22,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/utils/ptr"
 
-	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
 )
 
 // An orphan is a volume on a node's disk that no PV refers to. It appears when a response was lost, the leader changed,

@@ -19,9 +19,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
-	"github.com/tripod-cluster/tripod/disks"
 )
 
 // newTestPVC returns a PVC that is bound to the named volume, or unbound if the name is empty.

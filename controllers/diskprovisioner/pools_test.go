@@ -6,9 +6,9 @@ import (
 
 	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
-	"github.com/tripod-cluster/tripod/disks"
 )
 
 // The informers are never started, so the cache lacks the capacity that an earlier poll has published.

@@ -12,12 +12,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/component-helpers/storage/volume"
 
-	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/ceph/cephapi"
-	"github.com/tripod-cluster/tripod/internal/ceph/cephnode"
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/cephnode"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
 const restorePollInterval = time.Second

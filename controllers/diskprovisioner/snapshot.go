@@ -23,8 +23,8 @@ import (
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/disks"
 )
 
 // The snapshot CRDs, and the controller that binds a VolumeSnapshot to its VolumeSnapshotContent, come from

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/api/disks"
 )
 
 func TestDataSource_AcceptsSameRequestWhenSourceWasRoundedUp(t *testing.T) {

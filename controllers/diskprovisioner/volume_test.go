@@ -3,7 +3,7 @@ package diskprovisioner
 import (
 	"testing"
 
-	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/api/disks"
 )
 
 // A volume that a node refuses to delete counts as in use, unless its pool is unavailable, which needs an operator.

@@ -17,8 +17,8 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	endpointsliceutil "k8s.io/endpointslice/util"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )

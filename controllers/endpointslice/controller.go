@@ -17,8 +17,8 @@ import (
 	endpointsliceutil "k8s.io/endpointslice/util"
 	"k8s.io/klog/v2"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"

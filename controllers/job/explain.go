@@ -7,8 +7,8 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
 

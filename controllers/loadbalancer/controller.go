@@ -19,7 +19,7 @@ import (
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 

@@ -1,5 +1,5 @@
 // Package loadbalancer allocates IP addresses to Services of type LoadBalancer from the cluster's AddressPools. The
-// nodes announce the addresses (announce/services).
+// nodes announce the addresses (dataplane/announce/services).
 //
 // It reads Services, EndpointSlices, AddressPools, BGPPeers and Nodes. For each Service that it manages, one request
 // writes status.loadBalancer, the condition that records how the Service shares an address, the annotation that lists

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/api/pool"
 )
 
 // addressPool holds the parts of an AddressPool that affect allocation.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/api/pool"
 )
 
 func parseRanges(t testing.TB, all ...string) (out []pool.Range) {

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/api/pool"
 )
 
 var (

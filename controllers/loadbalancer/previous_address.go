@@ -1,6 +1,6 @@
 package loadbalancer
 
-import "github.com/tripod-cluster/tripod/announce/pool"
+import "github.com/tripod-cluster/tripod/api/pool"
 
 // previousAddress returns the address that a restored Service had, if an explicit request for it would succeed.
 func (p *planner) previousAddress(s *service, family int) (pool.Allocation, bool) {

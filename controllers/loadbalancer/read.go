@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/api/pool"
 )
 
 // readService converts a Service to the planner's type, or returns nil if this controller does not manage it.

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 
-	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 

@@ -21,8 +21,8 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/networks"
 )
 
 // BeforeAnnotation is where a node that registers again tells which blocks it had;

@@ -13,9 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
 
+	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
-	"github.com/tripod-cluster/tripod/networks"
 )
 
 // The same draws each time, so that a change is judged by what it changes; -rapid.seed=0 draws anew.

@@ -11,7 +11,7 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/utils/clock"
 
-	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/api/machine"
 )
 
 // Liveness supplies evidence about nodes that needs no write to the store. All fields are required, and must be safe

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/api/machine"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
-	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // Upstream's values.

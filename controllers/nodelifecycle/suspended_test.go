@@ -6,8 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
-	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/api/autoscaling"
+	"github.com/tripod-cluster/tripod/api/machine"
 )
 
 func TestSwitchedOffHosts_DoNotDelayEvictionsFromAFailedNode(t *testing.T) {

@@ -18,10 +18,10 @@ import (
 	storagelisters "k8s.io/client-go/listers/storage/v1"
 	"k8s.io/component-helpers/storage/volume"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
 // A claim's key is namespace/name, a volume's its name alone.

@@ -6,8 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/api/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
-	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 

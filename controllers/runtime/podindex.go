@@ -5,7 +5,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 )
 
 // PodIndex finds pods by their controller, their node or their claims without a

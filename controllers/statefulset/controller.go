@@ -20,9 +20,9 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
-	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"

@@ -13,7 +13,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/crypto/chacha20poly1305"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // ageStanzaType is the type of the age stanzas that peers decrypt. The arguments are the hash of the CA, as in join

@@ -3,7 +3,7 @@ package seal
 import (
 	"filippo.io/age"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // PeerRecipient returns a recipient whose messages PeerIdentity decrypts.

@@ -9,8 +9,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // Key is the document's key in the store. It is not visible through the Kubernetes API.

@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 func newTestContents(t *testing.T) (c Contents, secret string) {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/internal/host/sysctl"
-	"github.com/tripod-cluster/tripod/netrules"
 )
 
 // Config is what New needs; the zero value works.

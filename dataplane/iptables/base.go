@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/internal/host/sysctl"
-	"github.com/tripod-cluster/tripod/netrules"
 )
 
 // base is the fixed part of the rules. mark is the bit that asks for masquerading.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // render prints a plan as iptables commands, sorted by chain, with the hashes of names taken out.

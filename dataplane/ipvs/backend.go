@@ -16,9 +16,9 @@ import (
 
 	"github.com/moby/ipvs"
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 	"github.com/tripod-cluster/tripod/internal/host/sysctl"
-	"github.com/tripod-cluster/tripod/netrules"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )

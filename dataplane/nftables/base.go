@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // Table is the name of the table of each family.

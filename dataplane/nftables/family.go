@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // familyRuleset manages the rules of one IP family. IPv6 rules are written only once an IPv6 Service exists.

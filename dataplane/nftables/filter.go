@@ -2,7 +2,7 @@ package nftables
 
 import (
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // The chains in iptables' filter table.

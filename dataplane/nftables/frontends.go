@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // frontend is an address and port, or a node port, at which clients reach a Service.

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // frontendPlanner collects the table items of one frontend.

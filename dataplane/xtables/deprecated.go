@@ -3,7 +3,7 @@
 // Deprecated: Use package netrules.
 package xtables
 
-import "github.com/tripod-cluster/tripod/netrules"
+import "github.com/tripod-cluster/tripod/dataplane/netrules"
 
 // The types of package netrules that this package had.
 //

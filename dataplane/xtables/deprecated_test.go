@@ -3,8 +3,8 @@ package xtables
 import (
 	"testing"
 
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/netrules"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }

@@ -1,4 +1,4 @@
-# Tests of rules.yaml. test/internal/suites/examples runs them with `promtool test rules rules_test.yaml`. Samples are one minute apart.
+# Tests of rules.yaml. test/suites/examples runs them with `promtool test rules rules_test.yaml`. Samples are one minute apart.
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:

@@ -1,7 +1,7 @@
 // Package imagearchive parses container image archives: OCI image layouts and the output of docker save.
 //
 // It detects an archive's compression and determines its images and their names. The node's importer and the supply
-// both use it. It does not verify blobs: containerd does that on a node, and supply/oci does it for the supply.
+// both use it. It does not verify blobs: containerd does that on a node, and features/supply/oci does it for the supply.
 package imagearchive
 
 import (

@@ -4,8 +4,8 @@ import (
 	"crypto/x509"
 	"time"
 
-	"github.com/tripod-cluster/tripod/networks"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/api/networks"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // ErrUntold is the former name of ErrNetworksUnsupported.

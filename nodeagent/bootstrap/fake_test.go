@@ -29,7 +29,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // fakeAPI is as much of a cluster as a joining node sees, over real TLS.

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/preflight"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // machineIdentity identifies the machine that a node's certificates belong to. A field is empty if it is unknown.

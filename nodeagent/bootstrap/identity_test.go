@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 func writeServingCertificate(t *testing.T, p Paths, ip string) {

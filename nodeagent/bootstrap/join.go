@@ -20,14 +20,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/preflight"
+	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
-	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // newToken is what to do about a token that does not work.

@@ -8,9 +8,9 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
-	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/networks"
+	"github.com/tripod-cluster/tripod/api/preflight"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 

@@ -17,8 +17,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // site is a host about to join a fake cluster.

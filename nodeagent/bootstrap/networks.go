@@ -12,8 +12,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/networks"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/api/networks"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // ErrNetworksUnsupported means that the peer runs the first release, which does not serve the cluster's networks.

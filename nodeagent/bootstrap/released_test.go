@@ -3,8 +3,8 @@ package bootstrap
 import (
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
+	"github.com/tripod-cluster/tripod/test/harness/testrelease"
 )
 
 func TestReleasedNodeIdentity_OpensWhole(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/api/security"
 )
 
 // ErrSecurityUnsupported means that the peer runs a release without security settings, or does not let nodes read them.

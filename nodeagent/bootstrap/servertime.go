@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // serverTime reads the server's clock from the Date of an answer, and this

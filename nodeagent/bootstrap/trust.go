@@ -13,7 +13,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // caBundleRetryDelay is the delay after a failure to get the current CA bundle, or a certificate from its signing CA.

@@ -11,8 +11,8 @@ import (
 
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // newCABundle returns the signing CA and the bundle of a peer that has these CA generations.

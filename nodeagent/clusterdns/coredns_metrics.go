@@ -7,7 +7,7 @@ import (
 	"github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tripod-cluster/tripod/internal/sitedns/upstreams"
+	"github.com/tripod-cluster/tripod/api/sitedns/upstreams"
 )
 
 // The types of cached responses.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/tripod-cluster/tripod/internal/sitedns"
+	"github.com/tripod-cluster/tripod/api/sitedns"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/tripod-cluster/tripod/api/sitedns"
+	"github.com/tripod-cluster/tripod/api/sitedns/upstreams"
 	"github.com/tripod-cluster/tripod/internal/host/resolvconf"
-	"github.com/tripod-cluster/tripod/internal/sitedns"
-	"github.com/tripod-cluster/tripod/internal/sitedns/upstreams"
 )
 
 // hostConfigTTL is how long the host's resolver configuration is used before it is read again.

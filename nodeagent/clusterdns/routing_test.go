@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/tripod-cluster/tripod/internal/sitedns"
+	"github.com/tripod-cluster/tripod/api/sitedns"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 

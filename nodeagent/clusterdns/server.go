@@ -17,9 +17,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 
+	"github.com/tripod-cluster/tripod/api/sitedns"
+	"github.com/tripod-cluster/tripod/api/sitedns/upstreams"
 	"github.com/tripod-cluster/tripod/internal/host/resolvconf"
-	"github.com/tripod-cluster/tripod/internal/sitedns"
-	"github.com/tripod-cluster/tripod/internal/sitedns/upstreams"
 )
 
 const (

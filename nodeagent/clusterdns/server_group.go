@@ -13,7 +13,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sync/singleflight"
 
-	"github.com/tripod-cluster/tripod/internal/sitedns/upstreams"
+	"github.com/tripod-cluster/tripod/api/sitedns/upstreams"
 )
 
 // probeInterval is the minimum time between two probes of a group.

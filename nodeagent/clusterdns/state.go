@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // keepEvery is how often a state that changed is written while the server runs; it

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/api/networks"
 )
 
 // uncomment turns the package's file into one that sets every key: prose has one

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/tripod-cluster/tripod/networks"
+import "github.com/tripod-cluster/tripod/api/networks"
 
 // Shown is the former name of Configz.
 //

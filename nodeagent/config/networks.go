@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/api/networks"
 )
 
 // Networks returns the CIDRs that override the cluster's. Usually there are none.

@@ -23,7 +23,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
-	"github.com/tripod-cluster/tripod/test/csidriver"
+	"github.com/tripod-cluster/tripod/test/tools/csidriver"
 )
 
 // testNode runs the plugin registry and the driver registry against a fake API server.

@@ -12,7 +12,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 const (

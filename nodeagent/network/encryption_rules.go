@@ -3,7 +3,7 @@ package network
 import (
 	"net/netip"
 
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // encryptionRules keeps pod traffic off the host's other interfaces. Without them, a packet for which the WireGuard

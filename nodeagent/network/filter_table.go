@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // The nftables tables that the security settings add.

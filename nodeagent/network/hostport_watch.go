@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // hostPortWatch notices changes that may have broken the host ports. It runs no program, so that it can be polled.

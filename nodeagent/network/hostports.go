@@ -20,7 +20,7 @@ import (
 	"github.com/coreos/go-iptables/iptables"
 	"k8s.io/apimachinery/pkg/util/sets"
 
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // hostPortChain has one rule per sandbox with host ports. The rule's comment contains the sandbox ID.

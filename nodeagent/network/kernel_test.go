@@ -16,9 +16,9 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
-	"github.com/tripod-cluster/tripod/netrules"
 )
 
 func TestADropPolicyInForwardDoesNotStopPods(t *testing.T) {

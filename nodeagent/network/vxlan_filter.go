@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/netrules"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // applyVXLANFilter restricts the VXLAN port to nodes. A node without a tunnel needs rules too, because its pods could

@@ -10,7 +10,7 @@ import (
 
 // DeclaredFeatures returns the sorted features that a node must declare before the API server and the scheduler let
 // pods use them. Resizing regular containers needs no declaration. TripodNodeReport signals to other nodes that this
-// noded keeps its load balancer report up to date (announce/pool).
+// noded keeps its load balancer report up to date (api/pool).
 func DeclaredFeatures() []string {
 	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits", "TripodNodeReport"}
 }

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // DefaultPort is the port of the Kubernetes API on every peer.

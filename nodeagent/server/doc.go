@@ -7,7 +7,7 @@
 // nodes/<subresource>, as a kubelet does, with the answers cached. Nothing but
 // /healthz is served to a caller without a name, and that only on the separate
 // health address. The routes below /operations/ are only for peers, and need no
-// API server: see internal/auth/operationsauth.
+// API server: see api/auth/operationsauth.
 //
 // Streams (exec, attach, port-forward) are handed to the runtime's own streaming
 // server: the package asks CRI for its address and passes the upgraded connection

@@ -34,9 +34,9 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 	ktypes "k8s.io/kubelet/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // fakeRuntime is a runtime with one pod, and the streaming server that real

@@ -7,8 +7,8 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/api/auth/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 func TestOperationsRoutes_OnlyPeersAndNoAccessReview(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	"k8s.io/client-go/kubernetes"
 	internalapi "k8s.io/cri-api/pkg/apis"
 
-	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
+	"github.com/tripod-cluster/tripod/api/auth/operationsauth"
+	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
 

@@ -23,7 +23,7 @@ import (
 	"k8s.io/client-go/transport/spdy"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 func TestNobodyAndStrangersAreRefused(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
+	"github.com/tripod-cluster/tripod/test/harness/testrelease"
 )
 
 func TestReleasedBindings_OpenWhole(t *testing.T) {

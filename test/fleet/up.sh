@@ -105,7 +105,7 @@ done
 
 enabled() { ask "$1" systemctl is-enabled "$2" >/dev/null; }
 
-# Addresses of the segment for load balancers; the released controld, which test/upgrade begins with, knows no such key.
+# Addresses of the segment for load balancers; the released controld, which test/suites/upgrade begins with, knows no such key.
 for i in $(seq "$peers"); do
   enabled "$i" controld && continue
   where=$i; at "$i" sed -i "s/^#loadBalancerAddresses:.*/loadBalancerAddresses: [$pool]/" /etc/controld/controld.yaml
@@ -137,7 +137,7 @@ for i in $HOSTS; do
   step "images and noded join" "$i"
   at "$i" sh -euc 'for f in /srv/images/*.tar; do n=$(basename "$f"); [ -e "$f" ] && [ "$n" != pause.tar ] || continue
     cp "$f" /var/lib/noded/images/."$n".part; mv /var/lib/noded/images/."$n".part /var/lib/noded/images/"$n"; done'
-  # The released noded, which test/upgrade begins with, does not know evictionHard, and refuses what it does not know.
+  # The released noded, which test/suites/upgrade begins with, does not know evictionHard, and refuses what it does not know.
   "$fleet" in "$i" sh -euc 'knows=$(grep -c "^#evictionHard:" /etc/noded/noded.yaml || true)
     cat >/etc/noded/noded.yaml; [ "$knows" != 0 ] || sed -i "/^evictionHard:/d" /etc/noded/noded.yaml' <"$here/noded.yaml"
   [ -z "${FLEET_MODE-}" ] || at "$i" sh -c 'echo "proxy: {mode: $0}" >>/etc/noded/noded.yaml' "$FLEET_MODE"

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"

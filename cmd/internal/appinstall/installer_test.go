@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
 )
 
 // printBackup prints the age of the last complete set, and the volumes whose last good backup is the oldest.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/sitebackup"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 )
 
 func TestPrintBackup_ShowsTheOldestVolumesFirst(t *testing.T) {

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 func TestPrintStatus_ShowsAPlannedReaddressOnce(t *testing.T) {

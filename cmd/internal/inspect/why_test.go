@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 func TestPrintWhy_WrapsLongLines(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/inspectapi"
+	"github.com/tripod-cluster/tripod/features/diagnostics/inspectapi"
 )
 
 func TestHelp_EveryCommand(t *testing.T) { helptest.CheckCommands(t, root) }

@@ -16,12 +16,12 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/inspectapi"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/diagnostics/inspectapi"
+	"github.com/tripod-cluster/tripod/features/whatif/report"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
-	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
 var errUnsupported = errors.New("the server does not offer this command: upgrade Tripod on all peers, or run the same command with controld on a peer")

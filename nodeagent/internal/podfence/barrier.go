@@ -13,8 +13,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/api/fencing/podclass"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 

@@ -13,9 +13,9 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/fencing/discard"
-	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/api/fencing/podclass"
+	"github.com/tripod-cluster/tripod/nodeagent/discard"
 )
 
 // DefaultCleanupTimeout is longer than a CSI call and than the default recovery of an iSCSI session, two minutes each.

@@ -15,13 +15,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/api/fencing"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/api/fencing/podclass"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/fencing"
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/fencing/discard"
-	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/nodeagent/discard"
 )
 
 // A cleanup resets TCP connections, so the tests need a network namespace of their own.

@@ -3,7 +3,7 @@ package podfence
 import (
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
 )
 
 func TestFrozenPods_OnlyWhileTheLeaseIsExpired(t *testing.T) {

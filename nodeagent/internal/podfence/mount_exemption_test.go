@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/fencing"
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/fencing/discard"
+	"github.com/tripod-cluster/tripod/api/fencing"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/nodeagent/discard"
 )
 
 // beginDiskMount returns when the pod "db" has asked for its exemption. The channel delivers the permission to mount.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"syscall"
 
+	clusteroperation "github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	clusteroperation "github.com/tripod-cluster/tripod/internal/operation"
 )
 
 // ControldSocket is the admin socket of a peer on this host.

@@ -7,8 +7,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/fencing/discard"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/nodeagent/discard"
 )
 
 // rebootRetryInterval is the time between two attempts of a reset that has failed or must wait.

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
+	"github.com/tripod-cluster/tripod/test/harness/testrelease"
 )
 
 func TestReleasedState_OpensWhole(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/fencing/discard"
-	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/api/fencing/podclass"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/nodeagent/discard"
 )
 
 func TestWorkloads_StorageThatIsNotKnownToBeCutOffExempts(t *testing.T) {

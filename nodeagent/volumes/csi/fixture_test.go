@@ -28,7 +28,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
-	"github.com/tripod-cluster/tripod/test/csidriver"
+	"github.com/tripod-cluster/tripod/test/tools/csidriver"
 )
 
 func TestMain(m *testing.M) { mountstest.Main(m) }

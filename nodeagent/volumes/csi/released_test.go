@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
+	"github.com/tripod-cluster/tripod/test/harness/testrelease"
 )
 
 func TestReleasedRecords_OpenWhole(t *testing.T) {

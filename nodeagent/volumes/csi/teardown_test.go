@@ -22,7 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
-	"github.com/tripod-cluster/tripod/test/csidriver"
+	"github.com/tripod-cluster/tripod/test/tools/csidriver"
 )
 
 func (r *fixture) requireNoError(err error) {

@@ -24,7 +24,7 @@ const (
 )
 
 // startKernelTarget creates a kernel iSCSI target with CHAP, two empty LUNs and two portals, and starts iscsid. This
-// works only in the QEMU guest, where test/guest/storage runs these tests. Elsewhere it returns nil.
+// works only in the QEMU guest, where test/harness/guest/storage runs these tests. Elsewhere it returns nil.
 func startKernelTarget(t *testing.T, secret map[string][]byte) *Kind {
 	t.Helper()
 	if os.Getenv("TRIPOD_GUEST") == "" {

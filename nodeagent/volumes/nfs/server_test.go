@@ -23,7 +23,7 @@ import (
 )
 
 // server is the kernel's NFS server on an address that a test can remove. It exists only in the QEMU guest, where
-// test/guest/storage runs these tests. Elsewhere serve returns nil.
+// test/harness/guest/storage runs these tests. Elsewhere serve returns nil.
 type server struct {
 	t   *testing.T
 	dir string // holds one directory per export

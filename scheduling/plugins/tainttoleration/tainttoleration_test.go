@@ -5,7 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/api/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 )
 

@@ -8,7 +8,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/component-helpers/storage/volume"
 
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
 )
 
 type label struct{ key, value string }

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/component-helpers/storage/volume"
 
-	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
+	"github.com/tripod-cluster/tripod/api/restoreclaim"
 )
 
 func gibibytes(n int) corev1.ResourceList {

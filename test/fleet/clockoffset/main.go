@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/internal/vdsoclock"
+	"github.com/tripod-cluster/tripod/test/harness/vdsoclock"
 )
 
 // scanInterval is shorter than the initialization of a daemon, so that the daemon does no work with the true time.

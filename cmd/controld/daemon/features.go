@@ -1,0 +1,129 @@
+package daemon
+
+import (
+	"context"
+
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/feeds"
+	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
+	"github.com/tripod-cluster/tripod/controlplane/noderole"
+	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/controlplane/splitbrain"
+	applicationspeer "github.com/tripod-cluster/tripod/features/applications/peer"
+	"github.com/tripod-cluster/tripod/features/backup/peer/access"
+	"github.com/tripod-cluster/tripod/features/backup/peer/coordinator"
+	"github.com/tripod-cluster/tripod/features/backup/peer/restore"
+	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/diagnosis"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/status"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/why"
+	"github.com/tripod-cluster/tripod/features/networks/addresspool"
+	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
+	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
+	readdresspeer "github.com/tripod-cluster/tripod/features/readdress/peer"
+	restorepeer "github.com/tripod-cluster/tripod/features/restore/peer"
+	"github.com/tripod-cluster/tripod/features/security/peer/adminaccess"
+	"github.com/tripod-cluster/tripod/features/security/peer/cis"
+	sitednspeer "github.com/tripod-cluster/tripod/features/sitedns/peer"
+	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
+	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/scheduling/simulation"
+)
+
+// createFeatures creates the components in dependency order, and lists everything that controld runs, serves and warns
+// about. The store must be open. It starts nothing.
+func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
+	local := p.local
+	// These functions break the dependency cycles. Nothing calls them before the peer runs.
+	var supply *upgradepeer.Server
+	all := func() feature.List { return p.features }
+	simulate := func() (*simulation.Simulation, error) { return p.leader.Simulate() }
+	outdatedHosts := func(ctx context.Context, kind operation.Kind) ([]string, records.Version, error) {
+		return supply.Upgrades.OutdatedHosts(ctx, kind, local.Version)
+	}
+
+	if p.snapshots, err = newSnapshots(local, o.metrics); err != nil {
+		return nil, err
+	}
+	p.certs = p.newCerts()
+	p.encryption = newEncryption(local, p.certs, p.space.Quota)
+	p.heartbeats = heartbeats.NewRecorder()
+	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
+	applications := &applicationspeer.Manager{Peer: local, Secrets: secrets, Server: p.api}
+	storage := cephpeer.New(local, secrets)
+	storage.OutdatedHosts = outdatedHosts
+	hostPower := nodepower.New(local, storage)
+	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
+	fencer := newFencing(local, hostPower, sitePower, outdatedHosts)
+	predictor := whatifpeer.New(local, simulate, fencer, storage)
+	supply = upgradepeer.Open(local, applications, upgradepeer.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Fencing: fencer, Ceph: storage})
+	p.version = p.newMinorUpgrade(o.Options, applications, supply)
+	supply.Upgrades.Removals, supply.Upgrades.CheckSpace = p.version, p.space.Memory.CheckSpace
+	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
+	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
+	p.status = status.New(local, all, p.leader.Status)
+	p.security.Connect(hardeningDependencies(local, o.Options, p.certs, outdatedHosts))
+	backups := access.New(local)
+	backups.Ceph = storage
+	restores := restore.New(local, backups)
+	p.leader.VolumeRestorer, p.leader.Ceph = restores, storage.Provisioner
+	holds := coordinator.NewHolds(local)
+	p.leader.KeptForBackup = holds.Keeps
+	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
+	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
+
+	// `controld status` shows the leader's tasks in this order.
+	return feature.List{
+		fencer.Feature(p.leader.ControllerConfig),
+		p.space.Feature(),
+		p.security.Feature(),
+		p.certs.Feature(),
+		p.encryption.Feature(p.api),
+		newNetworks(local, p.certs).Feature(o.nextStart),
+		feature.Of(feature.Task{Name: "operation locks", Run: local.Operations.Run}),
+		feature.Of(feature.Task{Name: "watchdog", Run: p.runWatchdog}),
+		p.snapshots.Feature(),
+		noderole.Labeler{Members: local.Raft.Members, API: p.api, PKI: local.PKI, Log: local.Log}.Feature(),
+		applications.Feature(),
+		supply.SupplyFeature(), // Its node settings depend on those of p.certs.
+		supply.UpgradeFeature(),
+		backups.Feature(),
+		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath, Holds: holds}, backups),
+		restores.Feature(),
+		storage.Feature(),
+		p.version.Feature(),
+		supply.TimeSyncFeature(),
+		p.status.Feature(),
+		configFeature(local, o.Options),
+		p.addresses.Feature(local, o.nextStart, p.answersAt, storage.CheckAddressChange),
+		readdresspeer.ListenersFeature(local, o.configured, o.usingFallback),
+		sitePower.Feature(),
+		hostPower.Feature(p.api),
+		autoscaler.Feature(p.api),
+		p.leader.Feature(local),
+		p.vip.Feature(local),
+		newMembership(local, p.certs, secrets, supply).Feature(p.tokens),
+		splitbrain.Feature(local),
+		addresspool.Feature(p.api),
+		sitednspeer.Feature(local),
+		restorepeer.Feature(p.api.Client),
+		adminaccess.Feature(local),
+		p.heartbeats.Feature(),
+		feeds.Nodes(local, all),
+		feeds.Policies(local),
+		p.timeline.Feature(supply.Upgrades),
+		explainer.Feature(),
+		predictor.Feature(),
+		reporter.Feature(),
+		remote.Server{
+			Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain,
+			Whatif: predictor.Report, Warnings: predictor.Warnings, Report: reporter.Page, Redactor: reporter.NewRedactor,
+		}.Feature(),
+		diagnosis.Doctor{Peer: local, Status: p.status.Status, Catalog: supply.Supply.Catalog}.Feature(),
+		cis.Service{Peer: local, LeaderTasks: p.leader.Status, ControllerConfig: p.leader.ControllerConfig}.Feature(),
+	}, nil
+}

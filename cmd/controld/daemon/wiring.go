@@ -1,0 +1,181 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
+	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
+	"github.com/tripod-cluster/tripod/controlplane/leader"
+	"github.com/tripod-cluster/tripod/controlplane/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	applicationspeer "github.com/tripod-cluster/tripod/features/applications/peer"
+	"github.com/tripod-cluster/tripod/features/backup/peer/snapshots"
+	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/reachability"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
+	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
+	membershippeer "github.com/tripod-cluster/tripod/features/membership/peer"
+	networkspeer "github.com/tripod-cluster/tripod/features/networks/peer"
+	"github.com/tripod-cluster/tripod/features/power"
+	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
+	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
+	"github.com/tripod-cluster/tripod/features/power/peer/poweroff"
+	"github.com/tripod-cluster/tripod/features/power/sitepower"
+	"github.com/tripod-cluster/tripod/features/security/peer/certs"
+	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
+	"github.com/tripod-cluster/tripod/features/security/peer/hardening"
+	"github.com/tripod-cluster/tripod/features/security/peer/snapshotkeys"
+	"github.com/tripod-cluster/tripod/features/upgrade/minorupgrade"
+	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
+	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// outdatedHostsFunc returns the hosts whose release does not support a kind of operation.
+type outdatedHostsFunc = func(context.Context, operation.Kind) ([]string, records.Version, error)
+
+func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
+	return snapshots.New(p, snapshot.Config{
+		Dir: p.Config.SnapshotDirectory, Interval: time.Duration(p.Config.SnapshotInterval), Keep: p.Config.SnapshotKeep,
+		Store: p.Store, Peer: p.Identity.ID, Destinations: p.Config.SnapshotDestinations(), Log: p.Log, Registerer: reg,
+		Verify: func(ctx context.Context, path string) (snapshot.Report, error) {
+			return VerifySnapshot(ctx, p.Config, path, false, nil)
+		},
+	})
+}
+
+func (p *Peer) hostCerts() certs.Host {
+	return certs.Host{PKI: p.local.PKI, Identity: p.local.Identity, Log: p.local.Log}
+}
+
+func (p *Peer) newCerts() *certs.Manager {
+	return certs.NewManager(certs.Config{
+		Host: p.hostCerts(), Raft: p.local.Raft, Store: p.local.Store, Proposer: p.local.Records.Proposer, Sync: p.local.Sync, API: p.api,
+		Ready: p.local.Readiness.Ready, MemberNames: p.local.MemberNames, EncryptionConfig: p.local.Config.EncryptionConfig, Operations: p.local.Operations,
+	})
+}
+
+func newEncryption(p *feature.Peer, cas *certs.Manager, quota int64) *encryption.Manager {
+	keyring := &encryption.Keyring{Store: p.Store, Proposer: p.Records.Proposer, PKI: p.PKI, Required: func() bool { return p.Security().Hardened() }}
+	return &encryption.Manager{Keyring: keyring, ChangeDocument: cas.Rotator.Change, Leading: p.Raft.IsLeader, Operations: p.Operations, OperatorConfig: p.Config.EncryptionConfig, Quota: quota, Log: p.Log}
+}
+
+func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager, outdatedHosts outdatedHostsFunc) hardening.Dependencies {
+	return hardening.Dependencies{
+		Version: p.Version, Records: p.Records, Raft: p.Raft,
+		Ready: p.Readiness.Ready, Kube: p.API.CachedNodesAndPods, Operations: p.Operations, OutdatedHosts: outdatedHosts,
+		AdmissionConfig: p.Config.AdmissionConfig, PodSecurityDisabled: slices.Contains(p.Config.DisableAdmissionPlugins, podsecurity.Plugin),
+		CheckNextStart: func(s security.Settings) error { return o.nextStartWith(p, s) },
+		PrepareAPI:     p.API.PrepareHardening, HasRecoveryKey: cas.HasRecoveryKey,
+	}
+}
+
+func (p *Peer) newMinorUpgrade(o Options, applications *applicationspeer.Manager, supply *upgradepeer.Server) *minorupgrade.Manager {
+	local := p.local
+	return minorupgrade.New(minorupgrade.Config{
+		Identity: local.Identity, Settings: local.Config, Records: local.Records, Raft: local.Raft, Operations: local.Operations, Log: local.Log,
+		Ready: local.Readiness.Ready, Client: local.API.Client, Applications: applications.List, Support: apiserver.Support,
+		Decrypter: func(ctx context.Context) minorupgrade.DecryptFunc {
+			return snapshotkeys.Decrypter(ctx, local.Config, nil, nil)
+		},
+		UpgradePlan: supply.Upgrades.PlanVersion, DrainWrites: p.security.DrainWrites,
+		CheckNextStart: func() error { return o.nextStartWith(local, local.Security()) },
+		Snapshot: func(ctx context.Context) (string, error) {
+			file, err := p.snapshots.SaveCurrent(ctx)
+			return filepath.Join(local.Config.SnapshotDirectory, file.Name), err
+		},
+	})
+}
+
+func newNetworks(p *feature.Peer, cas *certs.Manager) *networkspeer.Manager {
+	return &networkspeer.Manager{
+		Identity: p.Identity, StateDir: p.Config.StateDir, Raft: p.Raft, ReadIndex: p.Records.ReadIndex, Rotator: cas.Rotator,
+		Client: p.API.Client, NodeCertificates: cas.NodeCertificates, Operations: p.Operations, Log: p.Log,
+	}
+}
+
+func newMembership(p *feature.Peer, cas *certs.Manager, secrets *secretstore.Store, server *upgradepeer.Server) *membershippeer.Manager {
+	return &membershippeer.Manager{
+		Identity: p.Identity, PKI: p.PKI, Raft: p.Raft, Sync: p.Sync, Secrets: secrets,
+		Document: cas.Rotator.Document, CheckRemoval: server.Supply.CheckPeerRemoval, Log: p.Log,
+		StepDownTarget: func(ctx context.Context) (raftfsm.PeerID, error) {
+			return readiness.StepDownTarget(ctx, p.Hosts.Peers, p.Raft.Status(ctx))
+		},
+	}
+}
+
+func newTokenIssuer(p *feature.Peer, api *localapi.Handle, secrets *secretstore.Store, server *upgradepeer.Server) *membershippeer.TokenIssuer {
+	return &membershippeer.TokenIssuer{
+		Identity: p.Identity, APIPort: p.Config.APIPort, PKI: p.PKI, API: api, Secrets: secrets,
+		Records: p.Records, Catalog: server.Supply.Catalog,
+	}
+}
+
+func (p *Peer) newPoweroff(hostPower *nodepower.Manager, runtimeDir string) *poweroff.Manager {
+	return poweroff.New(poweroff.Config{
+		StateDir: p.local.Config.StateDir, RuntimeDir: runtimeDir, PKI: p.local.PKI, Boot: sitepower.CurrentBoot(), Drill: p.local.Identity.Alone,
+		Records: p.local.Records, ClusterID: p.local.Raft.ClusterID, Voters: nodepower.Membership{Raft: p.local.Raft}.Voters,
+		ListHosts: p.local.ListHosts, Target: p.local.Hosts.Target, Power: hostPower.Hosts,
+		NodeGracePeriod: time.Duration(p.local.Config.NodeMonitorGracePeriod), Log: p.local.Log,
+		Pods: func() ([]*podtable.Row, error) {
+			_, _, pods, err := p.api.CachedNodesAndPods()
+			return pods, err
+		},
+		Snapshot: func(ctx context.Context) error {
+			_, err := p.snapshots.Save(ctx, true)
+			return err
+		},
+		Operations: p.local.Operations,
+		Record:     func(message string) { p.timeline.Recorder.Record(timeline.KindPower, "site", message) },
+	})
+}
+
+func newFencing(p *feature.Peer, hostPower *nodepower.Manager, sitePower *poweroff.Manager, outdatedHosts outdatedHostsFunc) *fencingpeer.Manager {
+	return fencingpeer.New(fencingpeer.Config{
+		Records: p.Records, ClusterID: p.Raft.ClusterID, AskWitness: fencingpeer.WitnessClient{Target: p.Hosts.Target}.Ask, Log: p.Log,
+		Paused: sitePower.Paused,
+		PeerMatcher: func() func(*corev1.Node) bool {
+			peers := nodepower.Membership{Raft: p.Raft}.Peers()
+			return func(node *corev1.Node) bool { return power.IsPeer(node, peers) }
+		},
+		ConfirmOff: func(ctx context.Context, node string) (bool, error) {
+			off, err := hostPower.ConfirmOff(ctx, node)
+			if errors.Is(err, power.ErrNoBMC) {
+				return false, nil
+			}
+			return off, err
+		},
+		Operations: p.Operations, OutdatedHosts: outdatedHosts,
+	})
+}
+
+func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *poweroff.Manager, predictor *whatifpeer.Predictor, fencer *fencingpeer.Manager, storage power.Ceph) *leader.Runner {
+	members := nodepower.Membership{Raft: p.local.Raft}
+	collector := heartbeats.NewCollector(p.local, p.heartbeats)
+	return &leader.Runner{
+		Config: p.local.Config, Identity: p.local.Identity, Profiles: o.profiles, PKI: p.local.PKI, Raft: p.local.Raft, API: p.api, Metrics: o.termMetrics,
+		CAChanged: p.certs.CAChanged, CheckLeader: p.local.Readiness.CheckLeader, Paused: sitePower.Paused, Fatal: p.fatal, Log: p.local.Log,
+		NodeLiveness: &controllers.NodeLiveness{LastHeartbeat: collector.LastHeartbeat, Refresh: collector.Refresh, MayBeRunning: reachability.MayBeRunning},
+		Power: func() controllers.PowerConfig {
+			return controllers.PowerConfig{ClusterID: p.local.Raft.ClusterID(), NodeTarget: p.local.NodeTarget, Peers: members.Peers, Voters: members.Voters, LockPeer: hostPower.LockPeer, Ceph: storage}
+		},
+		Autoscaler:           func() (controllers.AutoscalerConfig, error) { return autoscaler.Config(p.local, predictor, fencer) },
+		MayChangeDefaultPool: func(ctx context.Context) bool { return p.addresses.MajorityAcceptsPool(ctx, p.local.Raft) },
+		NewTasks:             func() []*leader.Task { return leader.NewTasks(p.features) },
+	}
+}

@@ -1,3 +1,0 @@
-// Package apps runs a peer's part of application delivery: every peer publishes its manifest directory, and the
-// leader applies the manifests.
-package apps

@@ -1,4 +1,0 @@
-// Package artifacts serves the supply, which is the cluster's built-in image registry and apt repository, and
-// connects rolling upgrades to the hosts that install from it. The files upgrade*.go have that part, and
-// controlplane/upgrade has the plan.
-package artifacts

@@ -1,2 +1,0 @@
-// Package membership adds peers to the Raft cluster, removes them, and issues join tokens.
-package membership

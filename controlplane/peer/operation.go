@@ -1,8 +1,0 @@
-package peer
-
-import (
-	"github.com/tripod-cluster/tripod/internal/operation"
-)
-
-// Operation is the progress of an upgrade, an address change or another operation on the cluster.
-type Operation = operation.Status

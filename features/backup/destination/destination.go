@@ -1,0 +1,51 @@
+// Package destination implements sitebackup.ObjectStore for an S3 bucket, an SFTP server, a local directory and another
+// peer's directory.
+//
+// An error wraps fs.ErrNotExist only if the destination has reported that the object is missing. A disk that is not
+// mounted lacks the marker, and fails all other calls, so it is never mistaken for an empty or damaged backup.
+package destination
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/features/backup/storageclient"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// Open returns the configured destination, which connects on demand. It treats backupDirectory as a local directory.
+func Open(c peer.Config) (sitebackup.ObjectStore, error) {
+	switch s3, ssh := c.BackupS3, c.BackupSSH; {
+	case s3.Set():
+		endpoint, _, _ := strings.Cut(s3.Endpoint, "?") // The query may contain a signature.
+		description := "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", s3.Bucket, s3.Prefix)
+		const advice = "the bucket has no " + sitebackup.RootDir + " below that prefix: check backupS3.bucket and backupS3.prefix"
+		return newStore(description, &s3Backend{config: storageclient.S3(s3)}).withEmptyAdvice(advice), nil
+	case ssh.Set():
+		files := &fileBackend{root: path.Join(ssh.Directory, sitebackup.RootDir), connector: newSFTPPool(storageclient.SSH(ssh))}
+		files.noParentAdvice = "the directory does not exist on the server: create it, or correct backupSSH.directory"
+		description := fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory)
+		return newStore(description, files).withEmptyAdvice("check backupSSH.directory"), nil
+	case c.BackupDirectory.Path != "":
+		return Directory(c.BackupDirectory.Path), nil
+	}
+	return nil, errors.New("no backup destination is configured: set backupS3, backupSSH or backupDirectory in controld.yaml")
+}
+
+// Directory returns the destination in a local directory. It never creates dir, and creates sitebackup.RootDir only to
+// store the marker.
+func Directory(dir string) sitebackup.ObjectStore {
+	return newStore(dir, &fileBackend{
+		root: path.Join(dir, sitebackup.RootDir), connector: newLocalFS(),
+		noParentAdvice: "the directory does not exist: mount the disk or create the directory",
+	})
+}
+
+// Remote returns the directory that another peer serves with Routes. It calls peer for each request.
+func Remote(description string, peer func() (hostapi.Target, error)) sitebackup.ObjectStore {
+	return newStore(description, remoteBackend(peer))
+}

@@ -1,0 +1,147 @@
+package access
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	"filippo.io/age"
+
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/backup/catalog"
+	"github.com/tripod-cluster/tripod/features/backup/destination"
+)
+
+// initialize serves `controld backup init`. It can be repeated after an interruption at any step.
+func (m *Manager) initialize(ctx context.Context, request sitebackup.InitRequest) error {
+	if m.unavailable != nil {
+		return m.unavailable
+	}
+	return WithReserve(ctx, m.store, func() error { return m.tryInitialize(ctx, request) })
+}
+
+func (m *Manager) tryInitialize(ctx context.Context, request sitebackup.InitRequest) error {
+	m.markerMu.Lock()
+	defer m.markerMu.Unlock()
+	if err := confirmLeader(ctx, m.cluster); err != nil {
+		return err
+	}
+	keys, err := loadKeyring(m.peer)
+	if err != nil {
+		return err
+	}
+	current, err := keys.document.FindRecoveryKey(string(request.RecoveryKey))
+	if err != nil {
+		return err
+	}
+	given, err := seal.ParseRecoveryKey(string(request.RecoveryKey))
+	if err != nil {
+		return err
+	}
+	marker, password, err := m.findMarker(ctx, keys, given)
+	if err != nil {
+		return err
+	}
+	if marker.SealedPassword, err = keys.save(ctx, marker.ID, password); err != nil {
+		return err
+	}
+	if err := checkOwner(marker, m.cluster); err != nil && !request.TakeOver {
+		return fmt.Errorf("%w; until then, this cluster can only list and restore the sets", err)
+	}
+	marker.Cluster = clusterID(m.cluster)
+	if err := catalog.WriteMarker(ctx, m.store, marker); err != nil {
+		return err
+	}
+	s := m.newSession(password, sitebackup.ReadWrite)
+	hasKey, err := s.HasRecoveryKey(ctx)
+	if err != nil {
+		return err
+	}
+	if public := current.Recipient().String(); !hasKey || marker.RecoveryKey != public {
+		if err := s.installRecoveryKey(ctx, sitebackup.Secret(current.String())); err != nil {
+			return err
+		}
+		marker.RecoveryKey = public
+		if err := catalog.WriteMarker(ctx, m.store, marker); err != nil {
+			return err
+		}
+	}
+	return errors.Join(m.setOwner(ctx, marker.Cluster), m.setKeyOutdated(ctx, false))
+}
+
+// findMarker returns the destination's marker and password. It creates them if the destination is empty.
+func (m *Manager) findMarker(ctx context.Context, keys keyring, recovery age.Identity) (sitebackup.Marker, sitebackup.Secret, error) {
+	marker, err := catalog.ReadMarker(ctx, m.store)
+	if err == nil {
+		password, err := keys.password(marker)
+		if err != nil {
+			password, err = catalog.UnsealPassword(marker.SealedPassword, keys.identity, recovery)
+		}
+		return marker, password, err
+	}
+	if !errors.Is(err, catalog.ErrNotInitialized) && !errors.Is(err, catalog.ErrCorrupt) {
+		return marker, "", err
+	}
+	repositories, err := catalog.Catalog{Store: m.store}.Repositories(ctx)
+	if err != nil && !destination.IsMissingRoot(err) {
+		return marker, "", err
+	}
+	if len(repositories) > 0 {
+		return m.rebuildMarker(ctx, keys)
+	}
+	marker, password := sitebackup.Marker{ID: rand.Text(), Cluster: clusterID(m.cluster)}, catalog.NewPassword()
+	if marker.SealedPassword, err = keys.seal(password); err != nil {
+		return marker, "", err
+	}
+	// The marker is written before the record, so that attempts on an unwritable destination store nothing.
+	return marker, password, catalog.WriteMarker(ctx, m.store, marker)
+}
+
+// rebuildMarker finds the stored password that authenticates a manifest. The cluster of the newest set is the owner.
+func (m *Manager) rebuildMarker(ctx context.Context, keys keyring) (sitebackup.Marker, sitebackup.Secret, error) {
+	for id := range keys.stored {
+		password, err := keys.password(sitebackup.Marker{ID: id})
+		if err != nil {
+			continue
+		}
+		sets, err := catalog.Catalog{Store: m.store, Password: password}.Sets(ctx)
+		if err != nil {
+			return sitebackup.Marker{}, "", err
+		}
+		for _, set := range sets {
+			if set.Format != 0 {
+				return sitebackup.Marker{ID: id, Cluster: set.Cluster}, password, nil
+			}
+		}
+	}
+	return sitebackup.Marker{}, "", fmt.Errorf("%s has repositories, but no valid %s and no set of this cluster: move its %s directory away, or configure another destination",
+		m.Destination(), sitebackup.MarkerObject, sitebackup.RootDir)
+}
+
+// installRecoveryKey makes key the second password of every site repository, and creates the newest one if necessary.
+func (s *Session) installRecoveryKey(ctx context.Context, key sitebackup.Secret) error {
+	newest, needsInit, err := s.Writable(ctx, catalog.Site)
+	if err == nil && needsInit {
+		err = s.Restic(newest).Init(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("create the site repository: %w", err)
+	}
+	repositories, err := s.Repositories(ctx)
+	if err != nil {
+		return err
+	}
+	for _, repository := range repositories {
+		if !catalog.IsSite(repository) {
+			continue
+		}
+		if err := s.Restic(repository).SetSecondPassword(ctx, key); err != nil && repository == newest {
+			return fmt.Errorf("add the recovery key to repository %s: %w", repository, err)
+		} else if err != nil { // An earlier generation is damaged, and may not open at all.
+			s.manager.peer.Log.Warn("cannot replace the recovery key of a damaged backup repository", "repository", repository, "err", err)
+		}
+	}
+	return nil
+}

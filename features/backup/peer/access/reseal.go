@@ -1,0 +1,142 @@
+package access
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/backup/catalog"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+const (
+	keyPollInterval     = 2 * time.Second
+	resealTimeout       = 30 * time.Second
+	resealRetryInterval = 5 * time.Minute
+)
+
+// followKeys reseals the passwords whenever the cluster's keys change. It also runs without a destination, because one
+// that was used earlier may be configured again.
+func (m *Manager) followKeys(ctx context.Context) {
+	var seen records.Version
+	var retry <-chan time.Time
+	poll := time.Tick(keyPollInterval)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-retry:
+			seen = records.Version{}
+		case <-poll:
+		}
+		version, err := m.peer.Records.Get(seal.Key, nil)
+		if err != nil || version == seen || version.Revision == 0 || !m.cluster.IsLeader() {
+			continue
+		}
+		if err := m.resealRecords(ctx); err != nil {
+			m.peer.Log.Debug("cannot reseal the backup passwords; retrying", "err", err)
+			continue
+		}
+		seen, retry = version, nil
+		if err := m.resealDestination(ctx); err != nil { // The disk may be detached. The next backup reports the error.
+			m.peer.Log.Debug("cannot reseal the backup destination; retrying", "err", err)
+			retry = time.After(resealRetryInterval)
+		}
+	}
+}
+
+func (m *Manager) resealRecords(ctx context.Context) error {
+	m.markerMu.Lock()
+	defer m.markerMu.Unlock()
+	keys, err := loadKeyring(m.peer)
+	if err != nil {
+		return err
+	}
+	for id := range keys.stored {
+		password, err := keys.password(sitebackup.Marker{ID: id})
+		if err != nil {
+			continue // The password is recovered from the marker when that destination is next used.
+		}
+		if _, err := keys.save(ctx, id, password); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Manager) resealDestination(ctx context.Context) error {
+	if m.unavailable != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, resealTimeout)
+	defer cancel()
+	s, err := m.Open(ctx, sitebackup.ReadWrite)
+	if err != nil {
+		return err
+	}
+	return m.setKeyOutdated(ctx, s.RecoveryKeyOutdated)
+}
+
+// prepareWriting checks that this peer may change the destination, and seals the marker for the current keys.
+func (m *Manager) prepareWriting(ctx context.Context) error {
+	m.markerMu.Lock()
+	defer m.markerMu.Unlock()
+	if err := confirmLeader(ctx, m.cluster); err != nil {
+		return err
+	}
+	marker, err := catalog.ReadMarker(ctx, m.store)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(checkOwner(marker, m.cluster), m.setOwner(ctx, marker.Cluster)); err != nil {
+		return err
+	}
+	if marker.RecoveryKey == "" {
+		return errors.New("the initialization of the backup destination did not finish: run `controld backup init` again")
+	}
+	keys, err := loadKeyring(m.peer)
+	if err != nil {
+		return err
+	}
+	password, err := keys.password(marker)
+	if err != nil {
+		return err
+	}
+	sealed, err := keys.save(ctx, marker.ID, password)
+	if err != nil || bytes.Equal(sealed, marker.SealedPassword) {
+		return err
+	}
+	marker.SealedPassword = sealed
+	if err := catalog.WriteMarker(ctx, m.store, marker); !errors.Is(err, sitebackup.ErrFull) {
+		return err
+	}
+	return nil // A full destination must open, so that sets can be deleted.
+}
+
+func (m *Manager) setKeyOutdated(ctx context.Context, outdated bool) error {
+	return setStateField(ctx, m.peer.Records, func(s *sitebackup.State) *bool { return &s.RecoveryKeyOutdated }, outdated)
+}
+
+// setOwner lets the status report a missing take-over even while the destination is detached. The caller holds markerMu.
+func (m *Manager) setOwner(ctx context.Context, cluster string) error {
+	return setStateField(ctx, m.peer.Records, func(s *sitebackup.State) *string { return &s.Owner }, fmt.Sprintf("%.16s", cluster))
+}
+
+func setStateField[T comparable](ctx context.Context, store records.Store, field func(*sitebackup.State) *T, value T) error {
+	for {
+		var state sitebackup.State
+		version, err := store.Get(sitebackup.StateKey, &state)
+		if err != nil || *field(&state) == value {
+			return err
+		}
+		*field(&state) = value
+		if err := store.Write(ctx, map[string]any{sitebackup.StateKey: state}, version); !errors.Is(err, records.ErrChanged) {
+			return err
+		}
+	}
+}

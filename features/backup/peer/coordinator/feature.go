@@ -1,0 +1,85 @@
+package coordinator
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/features/backup/peer/access"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+const (
+	requestTimeout = 100 * time.Second
+	deleteTimeout  = 24 * time.Hour
+)
+
+// Feature serves the backup commands other than init and restore, and runs the schedule.
+func Feature(site Site, destination *access.Manager) feature.Feature {
+	open := func(ctx context.Context, a sitebackup.Access) (session, error) {
+		s, err := destination.Open(ctx, a)
+		if err != nil {
+			return session{}, err
+		}
+		return session{Catalog: s.Catalog, executor: s, recoveryKeyOutdated: s.RecoveryKeyOutdated}, nil
+	}
+	runs, log := Runs{Records: site.Records, Operations: site.Operations, ClusterID: site.Raft.ClusterID}, site.Log.With("component", "sitebackup")
+	c := &coordinator{
+		config: site.Config, version: site.Version, log: log, runs: runs, source: site, open: open, pruning: &destination.Pruning,
+		summary: &summary{runs: runs, source: site, open: open, log: log}, holds: site.Holds, attemptDelay: defaultAttemptDelay,
+	}
+	r := reporter{runs: runs, schedule: newSchedule(site.Config), destination: destination.Destination()}
+	f := feature.Feature{
+		Tasks:  []feature.Task{{Name: "backup cleanup", Run: c.removeStaged}},
+		Routes: routes(site, c, r), Metrics: []prometheus.Collector{r},
+		Operations: feature.Operations{operation.Backup: nil, operation.BackupVerify: nil},
+	}
+	if !site.Identity.Alone {
+		f.Check = site.checkDestinations(r.destination)
+	}
+	if !site.Config.HasBackupDestination() || site.Identity.Alone {
+		return f
+	}
+	for _, kind := range runKinds {
+		f.Operations[kind] = runs.Source(kind)
+	}
+	f.LeaderTasks = []feature.LeaderTask{feature.ReadyAtOnce("backups", c.lead)}
+	f.Warnings = r.warnings
+	f.Status = func(s *peer.Status) {
+		if status, err := r.status(); err == nil { // The warnings report the error.
+			s.Backup = &status
+		}
+	}
+	return f
+}
+
+// removeStaged deletes what a backup had staged when controld was killed.
+func (c *coordinator) removeStaged(context.Context) error {
+	if err := c.tasks.ifIdle(func() error { return os.RemoveAll(stagingDir(c.config.StateDir)) }); err != nil {
+		c.log.Warn("cannot remove the files of an interrupted backup", "error", err)
+	}
+	return nil
+}
+
+func routes(site Site, c *coordinator, r reporter) []hostapi.Handler {
+	create := func(ctx context.Context, _ hostapi.None) (sitebackup.Run, error) { return c.create(ctx, false) }
+	verify := func(ctx context.Context, q sitebackup.SetRequest) (sitebackup.Run, error) {
+		return c.verify(ctx, q.Set, false)
+	}
+	return []hostapi.Handler{
+		hostapi.Handle(sitebackup.CreateRoute, feature.OnLeader(site.Peer, sitebackup.CreateRoute, requestTimeout, create)),
+		hostapi.Handle(sitebackup.VerifyRoute, feature.OnLeader(site.Peer, sitebackup.VerifyRoute, requestTimeout, verify)),
+		hostapi.Handle(sitebackup.CancelRoute, feature.OnLeader(site.Peer, sitebackup.CancelRoute, requestTimeout, c.cancel)),
+		hostapi.Handle(sitebackup.DeleteRoute, feature.OnLeader(site.Peer, sitebackup.DeleteRoute, deleteTimeout, hostapi.NoResponse(c.delete))),
+		hostapi.Handle(sitebackup.ListRoute, hostapi.NoRequest(c.list)),
+		hostapi.Handle(sitebackup.StatusRoute, func(context.Context, hostapi.None) (sitebackup.Status, error) { return r.status() }),
+		hostapi.Handle(sitebackup.BarrierRoute, c.barriers.serve),
+		hostapi.Handle(sitebackup.PeerConfigFilesRoute, hostapi.NoRequest(site.configFiles)),
+	}
+}

@@ -1,0 +1,220 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/features/backup/catalog"
+	"github.com/tripod-cluster/tripod/features/backup/peer/access"
+	"github.com/tripod-cluster/tripod/features/backup/restic"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+func isUnreadable(set sitebackup.SetInfo) bool { return set.Format == 0 }
+
+func isGood(set sitebackup.SetInfo, v sitebackup.Volume) bool {
+	return v.Outcome == sitebackup.Saved && set.Damage[v.Data.Repository] == ""
+}
+
+func hasBase(repository, base string) bool { return strings.HasPrefix(repository, base+"-") }
+
+// lacksOnlyHosts reports whether a set would be complete with the configuration files of all hosts.
+func lacksOnlyHosts(set sitebackup.SetInfo) bool {
+	hasFailed := func(v sitebackup.Volume) bool { return v.Outcome == sitebackup.Failed }
+	return set.State == sitebackup.Partial && len(set.MissingHosts) > 0 && len(set.MissingSupply) == 0 && !slices.ContainsFunc(set.Volumes, hasFailed)
+}
+
+// expired returns the sets that retention deletes. sets is ordered from the newest. Partial and damaged sets never
+// displace a complete one. Those that lack only configuration files are counted apart, because one unreadable file can make
+// all sets of a site partial.
+func expired(sets []sitebackup.SetInfo, keep int, existing []*volume, restores map[string]sitebackup.Restore) (ids []string) {
+	needsSet, hasCopy := map[string]bool{}, map[string]bool{}
+	for _, v := range existing {
+		needsSet[v.UID] = v.Outcome != sitebackup.Excluded
+	}
+	var complete, withoutHosts, others int
+	for _, set := range sets {
+		if isUnreadable(set) {
+			continue
+		}
+		retained := complete < keep
+		switch {
+		case set.State == sitebackup.Complete:
+			complete++
+		case lacksOnlyHosts(set):
+			withoutHosts++
+			retained = retained && withoutHosts <= keep
+		default:
+			others++
+			retained = retained && others <= keep
+		}
+		for _, v := range set.Volumes {
+			// The newest copy stays even if its repository is damaged, because most of it may be readable.
+			if needsSet[v.UID] && v.Outcome == sitebackup.Saved && (isGood(set, v) || !hasCopy[v.UID]) {
+				needsSet[v.UID], hasCopy[v.UID], retained = !isGood(set, v), true, true
+			}
+		}
+		if !retained && sitebackup.CheckUnneeded(set.ID, maps.Values(restores)) == nil {
+			ids = append(ids, set.ID)
+		}
+	}
+	return ids
+}
+
+// snapshotsOf returns the snapshots of the sets by repository.
+func snapshotsOf(sets []sitebackup.SetInfo) map[string][]string {
+	snapshots := map[string][]string{}
+	add := func(d sitebackup.Data) {
+		if d.Repository != "" {
+			snapshots[d.Repository] = append(snapshots[d.Repository], d.Snapshot)
+		}
+	}
+	for _, set := range sets {
+		add(set.Site)
+		for _, v := range set.Volumes {
+			add(v.Data)
+		}
+	}
+	return snapshots
+}
+
+func (c *coordinator) restores(ctx context.Context) (map[string]sitebackup.Restore, error) {
+	if err := c.runs.Records.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	return records.List[sitebackup.Restore](c.runs.Records, sitebackup.RestoresPrefix)
+}
+
+func (c *coordinator) applyRetention(ctx context.Context, s session, hasLeftovers func(repository string) bool) error {
+	if !c.pruning.TryLock() {
+		c.log.Info("retention is left to the next backup, because a restore is reading the destination")
+		return nil
+	}
+	defer c.pruning.Unlock()
+	sets, setsErr := s.Sets(ctx)
+	in, inventoryErr := c.source.inventory(ctx)
+	restores, restoresErr := c.restores(ctx)
+	if err := cmp.Or(setsErr, inventoryErr, restoresErr); err != nil {
+		return err
+	}
+	return c.removeSets(ctx, s, sets, expired(sets, c.config.BackupKeep, in.volumes(), restores), hasLeftovers)
+}
+
+// delete removes a set and frees its space. The work outlasts the request, and a repeated request waits for it.
+func (c *coordinator) delete(ctx context.Context, request sitebackup.SetRequest) error {
+	if request.Set == "" {
+		return errors.New("name the set to delete: see `controld backup list`")
+	}
+	title := "the deletion of set " + request.Set
+	t := c.tasks.running()
+	if t == nil || t.title != title {
+		s, err := c.open(ctx, sitebackup.ReadWrite)
+		if err != nil {
+			return err
+		}
+		if t, err = c.tasks.acquire(ctx, title); err != nil {
+			return err
+		}
+		go func() { t.finish(t.explain(c.deleteSet(t.ctx, s, request.Set))) }()
+	}
+	if err := t.wait(ctx); err != nil {
+		return err
+	}
+	return t.err
+}
+
+func (c *coordinator) deleteSet(ctx context.Context, s session, id string) error {
+	if !c.pruning.TryLock() {
+		return errors.New("a restore is under way: try again when it has finished (see `controld backup status`)")
+	}
+	defer c.pruning.Unlock()
+	sets, setsErr := s.Sets(ctx)
+	set, findErr := catalog.Select(sets, id)
+	restores, restoresErr := c.restores(ctx)
+	if err := cmp.Or(setsErr, findErr, restoresErr); err != nil {
+		return err
+	}
+	if err := sitebackup.CheckUnneeded(set.ID, maps.Values(restores)); err != nil {
+		return err
+	}
+	defer c.summary.refresh(ctx)
+	return c.removeSets(ctx, s, sets, []string{set.ID}, func(string) bool { return true })
+}
+
+// removeSets deletes the manifests with the given IDs, and then the data that none of the other sets needs.
+func (c *coordinator) removeSets(ctx context.Context, s session, sets []sitebackup.SetInfo, ids []string, hasLeftovers func(string) bool) error {
+	if err := c.confirm(ctx, s); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if err := s.DeleteSet(ctx, id); err != nil {
+			return fmt.Errorf("delete set %s: %w", id, err)
+		}
+		c.log.Info("backup set deleted", "id", id)
+	}
+	sets = slices.DeleteFunc(sets, func(set sitebackup.SetInfo) bool { return slices.Contains(ids, set.ID) })
+	if i := slices.IndexFunc(sets, isUnreadable); i >= 0 {
+		return fmt.Errorf("no space is freed while the manifest of set %s is unreadable: run `controld backup delete %[1]s`", sets[i].ID)
+	}
+	repositories, repositoriesErr := s.Repositories(ctx)
+	checks, checksErr := s.Checks(ctx)
+	if err := cmp.Or(repositoriesErr, checksErr); err != nil {
+		return err
+	}
+	needed := snapshotsOf(sets)
+	// Whole repositories go first, because pruning the others needs space.
+	slices.SortStableFunc(repositories, func(a, b string) int { return len(needed[a]) - len(needed[b]) })
+	var errs []error
+	for _, name := range repositories {
+		if err := c.confirm(ctx, s); err != nil {
+			return err
+		}
+		if len(needed[name]) == 0 && name != newestSite(repositories) {
+			errs = append(errs, s.DeleteRepository(ctx, name))
+			continue
+		}
+		if checks[name].Damage != "" {
+			continue
+		}
+		deleted, err := deleteOtherSnapshots(ctx, s, name, needed[name])
+		if err == nil && (deleted || hasLeftovers(name)) {
+			err = access.WithReserve(ctx, s.Store, func() error { return s.Restic(name).Prune(ctx) })
+		}
+		if err = c.checkIfDamaged(ctx, s, name, err); err != nil {
+			errs = append(errs, fmt.Errorf("free the space in repository %s: %w", name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// newestSite returns the site repository with the highest generation. It stays without sets, because it holds the recovery key.
+func newestSite(repositories []string) (newest string) {
+	for _, name := range repositories {
+		if catalog.IsSite(name) && cmp.Or(len(name)-len(newest), cmp.Compare(name, newest)) > 0 {
+			newest = name
+		}
+	}
+	return newest
+}
+
+// deleteOtherSnapshots fails if a needed snapshot is missing, because pruning would then delete the data of a kept set.
+func deleteOtherSnapshots(ctx context.Context, s session, repository string, needed []string) (deleted bool, err error) {
+	snapshots, err := s.Snapshots(ctx, repository)
+	for _, id := range needed {
+		if err == nil && !slices.Contains(snapshots, id) {
+			return false, fmt.Errorf("%w: snapshot %s is missing", restic.ErrDamaged, id)
+		}
+	}
+	for _, id := range snapshots {
+		if err == nil && !slices.Contains(needed, id) {
+			deleted, err = true, s.DeleteSnapshot(ctx, repository, id)
+		}
+	}
+	return deleted, err
+}

@@ -1,0 +1,96 @@
+package coordinator
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+// reporter derives the status, the warnings and the metrics from the local store.
+type reporter struct {
+	runs        Runs
+	schedule    schedule
+	destination string // It is empty if none is configured.
+}
+
+func (r reporter) status() (sitebackup.Status, error) {
+	state, _, stateErr := r.runs.state()
+	volumes, volumesErr := sortedRecords[sitebackup.VolumeStatus](r.runs.Records, sitebackup.VolumesPrefix)
+	restores, restoresErr := sortedRecords[sitebackup.Restore](r.runs.Records, sitebackup.RestoresPrefix)
+	for _, v := range volumes {
+		if v.Reason == lacksDataReason && !slices.ContainsFunc(restores, func(started sitebackup.Restore) bool { return started.Claim == v.Claim }) {
+			restores = append(restores, sitebackup.Restore{Claim: v.Claim, Set: v.LastGoodSet, Phase: sitebackup.PhaseWaiting, Error: "The restore has not started. " + restoreAdvice(v)})
+		}
+	}
+	return sitebackup.Status{Destination: r.destination, State: state, Volumes: volumes, Restores: restores}, cmp.Or(stateErr, volumesErr, restoresErr)
+}
+
+func restoreAdvice(v sitebackup.VolumeStatus) string {
+	command := fmt.Sprintf("`controld backup restore %s -n %s --pvc %s`", cmp.Or(v.LastGoodSet, "SET"), v.Namespace, v.Name)
+	if v.LastGoodSet == "" {
+		command += " with a set from `controld backup list` that has its data"
+	}
+	return "Run " + command + ", or delete the PVC."
+}
+
+func sortedRecords[T any](s records.Store, prefix string) ([]T, error) {
+	byKey, err := records.List[T](s, prefix)
+	values := []T{}
+	for _, key := range slices.Sorted(maps.Keys(byKey)) {
+		values = append(values, byKey[key])
+	}
+	return values, err
+}
+
+func (r reporter) warnings() (warnings []health.Warning) {
+	s, err := r.status()
+	if err != nil {
+		return health.FromMessages(health.BackupFailing, "", "cannot read the state of the backups: "+err.Error())
+	}
+	warnings = slices.Concat(
+		health.FromMessages(health.BackupFailing, "", runProblem("backup", s.Backup, s.BackupScheduleFrom, r.schedule.backupInterval)),
+		health.FromMessages(health.BackupNotVerified, "", runProblem("verification", s.Verify, s.VerifyScheduleFrom, r.schedule.verifyInterval)),
+	)
+	if s.Owner != "" && s.Owner != r.runs.cluster() {
+		warnings = append(warnings, health.New(health.BackupFailing, "", "backups are stopped, because the destination belongs to another cluster ID").WithSubject("owner").
+			WithNextStep("If this cluster replaces the other, as after a restore or recovery, run `controld backup init --recovery-key FILE --take-over`."))
+	}
+	if len(s.DamagedSets) > 0 {
+		warnings = append(warnings, health.New(health.BackupDamaged, "", shorten("these backup sets are damaged: "+strings.Join(s.DamagedSets, ", "))))
+	}
+	if s.RecoveryKeyOutdated {
+		warnings = append(warnings, health.New(health.BackupRecoveryKeyOutdated, "", "restic cannot open the backups with the current recovery key"))
+	}
+	for _, v := range s.Volumes {
+		if v.Reason == lacksDataReason {
+			warnings = append(warnings, health.Newf(health.BackupVolumeLeftOut, "", "volume %s: %s", v.Key(), v.Reason).WithSubject(v.Key()).WithNextStep(restoreAdvice(v)))
+		} else if v.Outcome == sitebackup.Failed || v.Outcome == sitebackup.Unsupported {
+			warnings = append(warnings, health.Newf(health.BackupVolumeLeftOut, "", "volume %s is missing from the last backup: %s", v.Key(), v.Reason).WithSubject(v.Key()))
+		}
+	}
+	return warnings
+}
+
+func runProblem(noun string, last *sitebackup.Run, from time.Time, interval time.Duration) string {
+	switch {
+	case last != nil && last.Phase == sitebackup.PhaseFailed:
+		return "the last " + noun + " failed: " + last.Error
+	case isLate(from, interval, time.Now()):
+		return "no " + noun + " has finished since " + from.Format(time.RFC3339)
+	case last == nil:
+		return ""
+	}
+	for _, problem := range last.Problems {
+		if slices.ContainsFunc(runProblemPrefixes, func(prefix string) bool { return strings.HasPrefix(problem, prefix) }) {
+			return problem
+		}
+	}
+	return ""
+}

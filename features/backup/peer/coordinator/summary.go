@@ -1,0 +1,170 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+const (
+	claimSyncInterval = 30 * time.Second
+	// destinationSyncInterval is how long an exchanged disk can go unnoticed.
+	destinationSyncInterval = time.Hour
+	// lacksDataReason marks the record of a PVC that needs a restore from another set.
+	lacksDataReason = "the PVC waits for a restore, because the restored set lacked its data"
+)
+
+// summary keeps the records in the store in line with the destination and the PVCs.
+type summary struct {
+	runs   Runs
+	source source
+	open   func(context.Context, sitebackup.Access) (session, error)
+	log    *slog.Logger
+
+	mu       sync.Mutex
+	lastRead time.Time // It is zero while the destination must be read again.
+	// stopPeriodic cancels the current update of maintain.
+	stopPeriodic atomic.Pointer[context.CancelFunc]
+}
+
+// maintain rebuilds the records, and then updates them until ctx ends.
+func (m *summary) maintain(ctx context.Context) {
+	for m.syncPeriodically(ctx, 0); delay.Sleep(ctx, claimSyncInterval); {
+		m.syncPeriodically(ctx, destinationSyncInterval)
+	}
+}
+
+func (m *summary) syncPeriodically(ctx context.Context, maxAge time.Duration) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.stopPeriodic.Store(&cancel)
+	m.sync(ctx, maxAge)
+}
+
+// refresh is called when the destination has changed. It replaces a running update of maintain, which may be waiting on
+// a connection from before a network outage. maintain retries after a failure.
+func (m *summary) refresh(ctx context.Context) {
+	if stop := m.stopPeriodic.Load(); stop != nil {
+		(*stop)()
+	}
+	m.sync(ctx, 0)
+}
+
+func (m *summary) sync(ctx context.Context, maxAge time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var err error
+	if time.Since(m.lastRead) >= maxAge {
+		if err = m.readDestination(ctx); err == nil {
+			m.lastRead = time.Now()
+			return
+		}
+		m.lastRead = time.Time{}
+	}
+	stored, storeErr := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
+	if storeErr == nil {
+		storeErr = m.writeVolumes(ctx, stored)
+	}
+	if err := errors.Join(err, storeErr); err != nil { // A detached disk is normal between backups.
+		m.log.Debug("cannot update the backup status; retrying", "error", err)
+	}
+}
+
+func (m *summary) readDestination(ctx context.Context) error {
+	s, err := m.open(ctx, sitebackup.ReadOnly)
+	if err != nil {
+		return err
+	}
+	sets, err := s.Sets(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(m.writeVolumes(ctx, volumeHistory(sets)), m.runs.update(ctx, func(state *sitebackup.State) {
+		state.RecoveryKeyOutdated = s.recoveryKeyOutdated
+		state.LastGoodSet, state.LastGood, state.DamagedSets = "", time.Time{}, nil
+		for _, set := range sets {
+			if set.State == sitebackup.Complete && state.LastGoodSet == "" {
+				state.LastGoodSet, state.LastGood = set.ID, set.Started
+			}
+			if set.State == sitebackup.Damaged {
+				state.DamagedSets = append(state.DamagedSets, set.ID)
+			}
+		}
+		// The time stays if retention has removed all sets that were verified.
+		if i := slices.IndexFunc(sets, func(set sitebackup.SetInfo) bool { return !set.Verified.IsZero() }); i >= 0 {
+			state.LastVerified = sets[i].Verified
+		}
+	}))
+}
+
+// volumeHistory returns the status of the volumes in the sets, by any unique key.
+func volumeHistory(sets []sitebackup.SetInfo) map[string]sitebackup.VolumeStatus {
+	history := map[string]sitebackup.VolumeStatus{}
+	for _, set := range slices.Backward(sets) {
+		for _, v := range set.Volumes {
+			key := v.Key() + "/" + v.UID
+			s := history[key]
+			s.Claim, s.UID, s.Outcome, s.Reason, s.Method = v.Claim, v.UID, v.Outcome, v.Reason, v.Method
+			if isGood(set, v) {
+				s.LastGoodSet, s.LastGood = set.ID, set.Started
+			}
+			history[key] = s
+		}
+	}
+	return history
+}
+
+// writeVolumes stores a record for each existing volume, from what is known about it, and deletes the other records.
+func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.VolumeStatus) error {
+	in, inventoryErr := m.source.inventory(ctx)
+	stored, storeErr := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
+	if err := cmp.Or(inventoryErr, storeErr); err != nil {
+		return err
+	}
+	history := map[[2]string]sitebackup.VolumeStatus{}
+	lastGoodByName := map[string]sitebackup.VolumeStatus{}
+	for _, s := range known {
+		history[[2]string{s.Key(), s.UID}] = s
+		if newest := lastGoodByName[s.Key()]; newest.LastGoodSet == "" || s.LastGood.After(newest.LastGood) {
+			lastGoodByName[s.Key()] = s
+		}
+	}
+	changes := map[string]any{}
+	for key := range stored {
+		changes[key] = nil
+	}
+	for _, v := range in.volumes() {
+		s := history[[2]string{v.Key(), v.UID}]
+		s.Claim, s.UID = v.Claim, v.UID
+		// Opting out ends the warning without another backup, and opting in brings the metric back.
+		if v.Outcome == sitebackup.Excluded {
+			s.Outcome, s.Reason = v.Outcome, v.Reason
+		} else if s.Outcome == sitebackup.Excluded {
+			s.Outcome, s.Reason = "", ""
+		}
+		if v.lacksData {
+			s.Outcome, s.Reason = sitebackup.Failed, lacksDataReason
+			if s.LastGoodSet == "" { // The restore of a namespace gives the PVC a new UID.
+				s.LastGoodSet, s.LastGood = lastGoodByName[v.Key()].LastGoodSet, lastGoodByName[v.Key()].LastGood
+			}
+			if previous := stored[v.Key()]; previous.UID != v.UID && s.LastGoodSet == "" {
+				m.lastRead = time.Time{} // Only the destination knows the sets of a deleted PVC.
+			}
+		} else if s.Reason == lacksDataReason {
+			s.Reason = "the PVC was restored after that backup: run `controld backup create`"
+		}
+		if changes[v.Key()] = s; s == stored[v.Key()] {
+			delete(changes, v.Key())
+		}
+	}
+	return writeInBatches(ctx, m.runs.Records, sitebackup.VolumesPrefix, changes)
+}

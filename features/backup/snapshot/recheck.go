@@ -1,0 +1,176 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+const (
+	// recheckInterval is how often the newest snapshot at each location is verified.
+	recheckInterval = 7 * 24 * time.Hour
+	// firstRecheckDelay postpones the first verification, so that it does not compete with startup.
+	firstRecheckDelay = 10 * time.Minute
+	// recheckRetryDelay is the delay after a failed verification.
+	recheckRetryDelay = time.Hour
+)
+
+// Check is the result of reading back the newest snapshot at a location, as a restore would.
+type Check struct {
+	Name string    `json:"name"`
+	At   time.Time `json:"at"` // according to the host's clock
+	Keys int64     `json:"keys,omitempty"`
+	// Unreadable is how many objects are encrypted by keys that this peer does not have.
+	Unreadable int64 `json:"unreadable,omitempty"`
+	// Sealed reports whether the snapshot contains the cluster's encrypted CAs.
+	Sealed bool   `json:"sealed,omitempty"`
+	Error  string `json:"error,omitempty"` // why it could not be read
+}
+
+// problem returns an error if the result needs an operator's attention.
+func (c *Check) problem(location string) error {
+	switch {
+	case c == nil:
+		return nil
+	case c.Error != "":
+		return fmt.Errorf("the newest snapshot (%s) could not be read back for verification: %s", location, c.Error)
+	case c.Unreadable > 0:
+		return fmt.Errorf("%d objects in the snapshot %s (%s) are encrypted by keys that this host does not have: run `controld snapshot verify` for details", c.Unreadable, c.Name, location)
+	}
+	return nil
+}
+
+// recheckLoop verifies the newest snapshot at each location shortly after startup and then weekly. Only the peer that
+// uploads checks the remote destinations.
+func (s *Schedule) recheckLoop(ctx context.Context) {
+	t := time.NewTicker(lookEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		}
+		if time.Since(s.began) < firstRecheckDelay {
+			continue
+		}
+		s.verifyNewestIfDue(ctx, Local, func(context.Context) ([]File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
+			return filepath.Join(s.cfg.Dir, name), func() {}, nil
+		})
+		for _, d := range s.cfg.Destinations {
+			if s.cfg.Uploads() {
+				s.verifyNewestIfDue(ctx, d.Name(), func(ctx context.Context) ([]File, error) {
+					all, err := d.List(ctx)
+					s.owners.ResolveAt(ctx, d, all)
+					return all, err
+				}, func(ctx context.Context, name string) (string, func(), error) { return s.download(ctx, d, name) })
+			}
+		}
+	}
+}
+
+// verifyNewestIfDue verifies the newest snapshot at a location if a check is due. list returns the snapshots there, and get
+// provides one as a local file.
+func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list func(context.Context) ([]File, error), get func(ctx context.Context, name string) (string, func(), error)) {
+	s.mu.Lock()
+	p := s.places[location]
+	due := p.checked.IsZero() || time.Since(p.checked) >= p.recheck
+	s.mu.Unlock()
+	if !due {
+		return
+	}
+	newest := func() (string, error) {
+		all, err := list(ctx)
+		own := slices.DeleteFunc(filterByCluster(s.cluster(), all), func(f File) bool { return f.Kind != Auto })
+		if len(own) == 0 {
+			return "", err
+		}
+		return slices.MinFunc(own, latestFirst).Name, err
+	}
+	began := time.Now()
+	name, err := newest()
+	if err == nil && name == "" {
+		return
+	}
+	c := Check{Name: name, At: s.cfg.Clock().UTC().Truncate(time.Second)}
+	if err == nil {
+		c, err = s.fetchAndVerify(ctx, c, get)
+	}
+	if ctx.Err() != nil || errors.Is(err, errNotLeader) {
+		return
+	}
+	if err != nil && name != "" {
+		if now, lerr := newest(); lerr == nil && now != name {
+			return // The snapshot was pruned during the check.
+		}
+	}
+	delay, good := recheckInterval, 1.0
+	if err != nil {
+		c.Error, delay, good = err.Error(), recheckRetryDelay, 0
+		s.cfg.Log.Error("a snapshot could not be read back", "place", location, "name", name, "error", err)
+	} else {
+		if c.Unreadable > 0 {
+			delay = recheckRetryDelay // a KMS plugin may have been down
+		}
+		s.cfg.Log.Info("a snapshot was read back", "place", location, "name", name, "keys", c.Keys, "unreadable", c.Unreadable, "took", time.Since(began))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.Check, p.checked, p.recheck = &c, time.Now(), delay
+	s.metrics.checked.WithLabelValues(location).Set(float64(c.At.Unix()))
+	s.metrics.good.WithLabelValues(location).Set(good)
+}
+
+// fetchAndVerify fetches the snapshot named in c and fills in the result of verifying it.
+func (s *Schedule) fetchAndVerify(ctx context.Context, c Check, get func(ctx context.Context, name string) (string, func(), error)) (Check, error) {
+	path, done, err := get(ctx, c.Name)
+	if err != nil {
+		return c, err
+	}
+	type result struct {
+		Report
+		error
+	}
+	found := make(chan result, 1)
+	go func() {
+		defer done()
+		r, err := s.cfg.Verify(ctx, path)
+		found <- result{r, err}
+	}()
+	select {
+	case <-ctx.Done():
+		return c, ctx.Err() // Shutdown must not wait for a slow disk.
+	case r := <-found:
+		c.Keys, c.Unreadable, c.Sealed = r.Keys, r.Unreadable, r.Document.Found
+		return c, r.error
+	}
+}
+
+// download copies a snapshot from a destination to a temporary file, if there is enough disk space.
+func (s *Schedule) download(ctx context.Context, d Destination, name string) (path string, done func(), err error) {
+	path = filepath.Join(s.cfg.Dir, tmpPrefix+"check-"+s.cfg.Peer+"-"+d.Name())
+	done = func() { os.Remove(path) }
+	done() // Remove the file of an interrupted run.
+	err = s.withWatchdog(ctx, func(ctx context.Context, progress func()) error {
+		if err := d.Look(ctx, name, func(_ io.ReaderAt, size int64) error {
+			have, err := freeBytes(s.cfg.Dir)
+			if err == nil && have < size+reservedDiskBytes {
+				err = fmt.Errorf("not enough space to download the snapshot: it has %d MiB, %s has %d MiB free, and %d MiB are reserved for the store", size>>20, s.cfg.Dir, have>>20, int64(reservedDiskBytes)>>20)
+			}
+			return err
+		}); err != nil {
+			return err
+		}
+		return fetch(ctx, d, name, path, progress)
+	})
+	if err != nil {
+		done()
+		return "", nil, err
+	}
+	return path, done, nil
+}

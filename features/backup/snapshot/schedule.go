@@ -1,0 +1,326 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// Local is the name of the directory among the destinations, in status and metrics.
+const Local = "directory"
+
+const (
+	// lookEvery is how often the schedule is looked at.
+	lookEvery = 15 * time.Second
+	// retryAfter is how long after a failure the next attempt comes, or one interval
+	// if that is shorter.
+	retryAfter = 5 * time.Minute
+)
+
+// Config says what a Schedule does. All fields but Peer, Destinations, Verify,
+// Clock, Log and Registerer are required.
+type Config struct {
+	Dir      string
+	Interval time.Duration // 0 takes none by itself
+	Keep     int           // of the schedule, at each place
+	Store    *store.Store
+	// Peer tells this peer from others that keep theirs in the same directory, by NFS.
+	Peer string
+	// Origin says where the snapshots come from; its Taken is set here. Those of its
+	// Cluster are deleted in their turn, and no others.
+	Origin func() etcddb.Origin
+	// Ready tells whether the local state is worth a snapshot: it has caught up.
+	Ready func() bool
+	// Uploads tells whether this peer copies to the destinations.
+	Uploads      func() bool
+	Destinations []Destination
+	// Verify reads the snapshot in a file as a restore would, see Verify of the package; nil
+	// where none is read back by itself.
+	Verify func(ctx context.Context, path string) (Report, error)
+	// Clock is the host's time, which dates snapshots and may be wrong and jump; nil for
+	// time.Now. Intervals are measured by the clock of the process.
+	Clock      func() time.Time
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// PlaceStatus is how the snapshots at one place are.
+type PlaceStatus struct {
+	Place string `json:"place"` // "directory", "s3", "ssh"
+	// Newest is when the newest one was taken, or for another machine, the last that
+	// this peer copied there; zero when there is none.
+	Newest   time.Time `json:"newest,omitzero"`
+	Revision int64     `json:"revision,omitempty"`
+	Count    int       `json:"count,omitempty"`
+	// Others is how many are there of other clusters; nobody deletes them by itself.
+	Others int `json:"others,omitempty"`
+	// Error is why the last attempt failed; empty when it did not.
+	Error string `json:"error,omitempty"`
+	// Late says that none was stored for two intervals: see to it.
+	Late bool `json:"late,omitempty"`
+	// Ahead is the latest date of a snapshot there that is in the future: a clock is, or
+	// was, wrong.
+	Ahead time.Time `json:"ahead,omitzero"`
+	// Check is what came of reading one back; nil before the first time.
+	Check *Check `json:"check,omitempty"`
+}
+
+// placed is what a schedule knows of a place.
+type placed struct {
+	PlaceStatus
+	stored time.Time // the last time that one was, by the clock of the process
+	left   []File    // of the cluster, at another machine, after the last copy
+	next   chan File // the newest one that is to be copied there
+
+	checked time.Time     // when one was read back, by the clock of the process
+	recheck time.Duration // how long after it the next is
+}
+
+// Schedule takes snapshots.
+type Schedule struct {
+	cfg     Config
+	dir     directory
+	owners  *Owners
+	began   time.Time
+	metrics metrics
+
+	saving sync.Mutex // held while a snapshot is written
+	mu     sync.Mutex
+	rhythm snapshotTimer
+	places map[string]*placed
+}
+
+type metrics struct {
+	last, bytes *prometheus.GaugeVec
+	took        *prometheus.GaugeVec
+	failures    *prometheus.CounterVec
+
+	checked, good *prometheus.GaugeVec
+}
+
+// New returns a schedule that does nothing until Run.
+func New(c Config) (*Schedule, error) {
+	if c.Log == nil {
+		c.Log = slog.Default()
+	}
+	c.Log = c.Log.With("component", "backup")
+	if c.Clock == nil {
+		c.Clock = time.Now
+	}
+	label := []string{"place"}
+	owners := &Owners{}
+	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: snapshotTimer{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: PlaceStatus{Place: Local}}}, metrics: metrics{
+		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
+		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
+		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
+		checked:  prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_check_timestamp_seconds", Help: "When a snapshot at a location was last verified, in Unix time."}, label),
+		good:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_check_success", Help: "Whether the last verified snapshot at a location can be restored: 1 or 0."}, label),
+		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "controld_snapshot_failures_total", Help: "Snapshots that could not be stored at a location."}, label),
+	}}
+	for _, d := range c.Destinations {
+		s.places[d.Name()] = &placed{PlaceStatus: PlaceStatus{Place: d.Name()}, next: make(chan File, 1)}
+	}
+	for place := range s.places {
+		s.metrics.failures.WithLabelValues(place)
+	}
+	if c.Registerer != nil {
+		for _, m := range []prometheus.Collector{s.metrics.last, s.metrics.bytes, s.metrics.took, s.metrics.failures, s.metrics.checked, s.metrics.good} {
+			if err := c.Registerer.Register(m); err != nil {
+				return nil, fmt.Errorf("register the metrics of snapshots: %w", err)
+			}
+		}
+	}
+	return s, nil
+}
+
+// Run takes snapshots until ctx ends. The first comes as soon as Ready says so, unless
+// the directory has one that is young enough.
+func (s *Schedule) Run(ctx context.Context) error {
+	if s.cfg.Interval <= 0 {
+		<-ctx.Done()
+		return nil
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, d := range s.cfg.Destinations {
+		wg.Go(func() { s.uploadLoop(ctx, d) })
+	}
+	if s.cfg.Verify != nil {
+		wg.Go(func() { s.recheckLoop(ctx) })
+	}
+	t := time.NewTicker(lookEvery)
+	defer t.Stop()
+	for {
+		if s.cfg.Ready() && !neverWritten(s.cfg.Store) && s.due() {
+			s.once()
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-t.C:
+		}
+	}
+}
+
+// neverWritten reports whether a store is still in its initial state. A restore would refuse a snapshot of it.
+func neverWritten(s *store.Store) bool { return s.Revision() <= 1 }
+
+// due tells whether the next one is to be taken.
+func (s *Schedule) due() bool {
+	all, err := s.dir.list()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if err == nil { // else taking one will say what is wrong
+		s.rhythm.observeSnapshotFiles(now, s.cfg.Clock(), filterByCluster(s.cluster(), all))
+	}
+	return s.rhythm.due(now)
+}
+
+// cluster is the one whose snapshots are taken.
+func (s *Schedule) cluster() string { return ClusterName(s.cfg.Origin().Cluster) }
+
+// once takes one and has it copied.
+func (s *Schedule) once() {
+	s.mu.Lock()
+	s.rhythm.lastAttempt = time.Now()
+	s.mu.Unlock()
+	f, err := s.Save(Auto)
+	if err != nil {
+		s.cfg.Log.Error("a snapshot could not be taken", "error", err)
+		return
+	}
+	if err := s.dir.prune(s.cluster(), s.cfg.Keep, f); err != nil {
+		s.cfg.Log.Warn("old snapshots could not be deleted", "error", err)
+	}
+	if s.cfg.Uploads() {
+		s.enqueueUpload(f)
+	}
+}
+
+// Save takes a snapshot now and returns it. Older ones of the schedule make room for it
+// where the disk is full.
+func (s *Schedule) Save(kind Kind) (File, error) {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	began := time.Now()
+	o := s.cfg.Origin()
+	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
+	f, err := s.dir.save(kind, s.cfg.Store, o)
+	if err != nil {
+		s.failed(Local, err)
+		return f, err
+	}
+	s.stored(Local, f, time.Since(began))
+	s.cfg.Log.Info("snapshot taken", "name", f.Name, "bytes", f.Bytes, "took", time.Since(began))
+	return f, nil
+}
+
+// SaveStale writes a manual snapshot of a state that may lack acknowledged writes. Unlike Save, it does not count as a
+// successful backup in the metrics, and it deletes no older snapshot to make room.
+func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (File, error) {
+	if neverWritten(state) {
+		return File{}, errors.New("no snapshot was taken: this peer holds no data; use another peer")
+	}
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
+	dir := s.dir
+	dir.neverPruneForSpace = true
+	f, err := dir.save(Manual, state, o)
+	if err == nil {
+		s.cfg.Log.Warn("snapshot taken without a quorum; it may lack recent writes", "name", f.Name, "bytes", f.Bytes)
+	}
+	return f, err
+}
+
+// failed remembers why the last attempt at a place failed.
+func (s *Schedule) failed(place string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.places[place].Error = err.Error()
+	s.metrics.failures.WithLabelValues(place).Inc()
+}
+
+// stored remembers what was stored at a place.
+func (s *Schedule) stored(place string, f File, took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.places[place]
+	p.stored, p.Error = time.Now(), ""
+	if place == Local && f.Kind == Auto {
+		s.rhythm.recordSnapshot(p.stored, f.Name)
+	}
+	p.Newest, p.Revision = f.Taken, f.Revision
+	s.metrics.last.WithLabelValues(place).Set(float64(f.Taken.Unix()))
+	s.metrics.bytes.WithLabelValues(place).Set(float64(f.Bytes))
+	s.metrics.took.WithLabelValues(place).Set(took.Seconds())
+}
+
+// Status returns how the snapshots are, the directory first.
+func (s *Schedule) Status() []PlaceStatus {
+	host := s.cfg.Clock()
+	all, err := s.dir.list()
+	own := all // a peer that has lost its store does not know whose they are until a leader tells it
+	if c := s.cluster(); c != "" {
+		own = filterByCluster(c, all)
+	}
+	slices.SortFunc(own, latestFirst)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Before a peer has run for long, nobody can be late but it.
+	late := func(stored time.Time) bool {
+		if stored.Before(s.began) {
+			stored = s.began
+		}
+		return s.cfg.Interval > 0 && time.Since(stored) > 2*s.cfg.Interval+retryAfter
+	}
+	local := s.places[Local].PlaceStatus
+	local.Count, local.Others = len(own), len(all)-len(own)
+	if err != nil {
+		local.Error = err.Error()
+	}
+	if len(own) > 0 {
+		local.Newest, local.Revision = own[0].Taken, own[0].Revision
+	}
+	local.Late, local.Ahead = late(s.rhythm.lastSnapshot), ahead(host, own)
+	out := []PlaceStatus{local}
+	for _, d := range s.cfg.Destinations {
+		p := s.places[d.Name()]
+		st := p.PlaceStatus
+		if s.cfg.Uploads() {
+			// Another peer may have led until now: only what failed here is known for sure.
+			st.Late, st.Ahead = p.Error != "" && late(p.stored), ahead(host, p.left)
+		} else {
+			st.Error, st.Check = "", nil // it is another peer's matter now
+		}
+		out = append(out, st)
+	}
+	return out
+}
+
+// Problem says what an operator should see to; nil when all is well.
+func (p PlaceStatus) Problem() error {
+	switch {
+	case p.Error != "":
+		return fmt.Errorf("the last snapshot was not stored (%s): %s", p.Place, p.Error)
+	case p.Late && p.Newest.IsZero():
+		return fmt.Errorf("there is no snapshot (%s): see `journalctl -u controld`", p.Place)
+	case p.Late:
+		return fmt.Errorf("the newest snapshot (%s) is from %s: see `journalctl -u controld`", p.Place, p.Newest.Format(time.RFC3339))
+	case p.Check.problem(p.Place) != nil:
+		return p.Check.problem(p.Place)
+	case !p.Ahead.IsZero():
+		return fmt.Errorf("snapshots (%s) are dated up to %s, which is in the future: the clock of this host is behind, or a peer's was ahead when they were taken; check `timedatectl` on each. New snapshots are still taken and will replace these", p.Place, p.Ahead.Format(time.RFC3339))
+	}
+	return nil
+}

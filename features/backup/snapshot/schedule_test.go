@@ -1,0 +1,34 @@
+package snapshot
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// The first peer of a new cluster has caught up before anything was written.
+func TestSchedule_TakesNoSnapshotOfAnEmptyStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for want, state := range []*store.Store{store.New(store.Options{}), sample(t, 1)} {
+			always := func() bool { return true }
+			s, err := New(Config{
+				Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Interval: time.Hour, Keep: 2, Store: state,
+				Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 1} }, Ready: always, Uploads: always,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			err = s.Run(ctx)
+			cancel()
+			if got := s.Status()[0].Count; err != nil || got != want {
+				t.Errorf("at revision %d: got %d snapshots and error %v, want %d", state.Revision(), got, err, want)
+			}
+		}
+	})
+}

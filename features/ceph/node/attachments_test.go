@@ -1,0 +1,43 @@
+package node
+
+import (
+	"context"
+	"net/http/httptest"
+	"slices"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+func TestReleaseUnused_SparesEveryAttachmentWithARecord(t *testing.T) {
+	s := &attachments{dir: t.TempDir()}
+	begin := func(target string) *attachment {
+		a, err := s.begin(cephapi.Shared, "v", target)
+		if err != nil {
+			t.Error(err)
+		}
+		return a
+	}
+	revoked, closed := begin("/revoked"), begin("/closed")
+	if err := s.end(closed, true); err != nil {
+		t.Fatal(err)
+	}
+	var released []cephapi.ReleaseRequest
+	peer := httptest.NewServer(hostapi.NewMux(hostapi.PeerAPI, []hostapi.Handler{
+		hostapi.Handle(cephapi.AttachmentsRoute, hostapi.NoRequest(func(context.Context) ([]cephapi.Attachment, error) {
+			late := begin("/late") // A mount begins while the peer answers.
+			return []cephapi.Attachment{{Volume: "v", ID: revoked.ID, Revoked: true}, {Volume: "v", ID: late.ID}, {Volume: "v", ID: closed.ID}, {Volume: "v", ID: "earlier-boot"}}, nil
+		})),
+		hostapi.Handle(cephapi.ReleaseRoute, hostapi.NoResponse(func(_ context.Context, r cephapi.ReleaseRequest) error {
+			released = append(released, r)
+			return nil
+		})),
+	}))
+	defer peer.Close()
+	s.api = hostapi.Endpoint{Client: peer.Client(), URL: peer.URL}
+	want := []cephapi.ReleaseRequest{{Volume: "v", ID: closed.ID, SessionClosed: true}, {Volume: "v", ID: "earlier-boot"}}
+	if err := s.releaseUnused(t.Context()); err != nil || !slices.Equal(released, want) {
+		t.Errorf("got the releases %v and error %v, want %v", released, err, want)
+	}
+}

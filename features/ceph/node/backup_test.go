@@ -1,0 +1,37 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+)
+
+func TestSyncFiles_FlushesInAChildProcessThatCanHang(t *testing.T) {
+	dir, programs := t.TempDir(), t.TempDir()
+	err := errors.Join(os.Mkdir(dir+"/a", 0o700), os.WriteFile(dir+"/a/file", nil, 0o600), os.Symlink("missing", dir+"/link"),
+		os.WriteFile(programs+"/sync", []byte("#!/bin/sh\nprintf %s \"$*\" >\"$0.arguments\"\nexec sleep infinity\n"), 0o700))
+	if err := errors.Join(err, syncFiles(t.Context(), dir)); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { result <- syncFiles(ctx, dir) }()
+	poll.UntilNoError(t, 30*time.Second, "the flush", func() error {
+		got, err := os.ReadFile(programs + "/sync.arguments")
+		if want := fmt.Sprintf("-- %[1]s %[1]s/a %[1]s/a/file", dir); err == nil && string(got) != want {
+			return fmt.Errorf("got the arguments %q, want %q", got, want)
+		}
+		return err
+	})
+	cancel()
+	if err := <-result; !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}

@@ -1,0 +1,249 @@
+package peer
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/features/ceph"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+const jobCleanupTimeout = 30 * time.Second
+
+// jobVolume is a volume that a running backup or restore job may use.
+type jobVolume struct {
+	node, handle, name string
+	// capture names the snapshot of a backup. It is empty for a restore.
+	capture    string
+	record     ceph.VolumeRecord
+	connection connection
+	volumes    ceph.Volumes
+	// ctx ends with the job.
+	ctx    context.Context
+	cancel context.CancelFunc
+	// mu is held during a request of the node, so that the cleanup comes after it.
+	mu         sync.Mutex
+	attachment ceph.Attachment
+	// snapshotFailed means that Ceph may still create the snapshot after the job has ended.
+	snapshotFailed bool
+}
+
+// jobVolumes has the volumes of the jobs that this peer has sent. A job ends with its leader, so they are not stored.
+type jobVolumes struct {
+	mu  sync.Mutex
+	all []*jobVolume
+}
+
+func (j *jobVolumes) add(v *jobVolume) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.all = append(j.all, v)
+}
+
+func (j *jobVolumes) remove(v *jobVolume) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.all = slices.DeleteFunc(j.all, func(other *jobVolume) bool { return other == v })
+}
+
+// find returns a matching volume of a job that has not ended, or nil.
+func (j *jobVolumes) find(match func(*jobVolume) bool) *jobVolume {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if i := slices.IndexFunc(j.all, func(v *jobVolume) bool { return v.ctx.Err() == nil && match(v) }); i >= 0 {
+		return j.all[i]
+	}
+	return nil
+}
+
+// use calls f with a volume of one of a node's jobs.
+func (j *jobVolumes) use(node, handle string, f func(*jobVolume) error) error {
+	v := j.find(func(v *jobVolume) bool { return v.node == node && v.handle == handle })
+	if v == nil {
+		return fmt.Errorf("the node %s has no running backup or restore of the volume %q", node, handle)
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return f(v)
+}
+
+// RunJob calls send, and lets a node use the job's volumes until that returns. It does not call send for a volume that has
+// already been restored.
+func (m *Manager) RunJob(ctx context.Context, node string, job sitebackup.Job, send func() error) error {
+	if job.Restore != nil {
+		return m.runRestore(ctx, node, job.Restore.Handle, send)
+	}
+	for _, entry := range job.Backup.Volumes {
+		v, err := m.newJobVolume(ctx, node, entry.Handle)
+		if err != nil {
+			return err
+		}
+		v.capture = "backup-" + strings.ToLower(rand.Text())
+		m.jobs.add(v)
+		defer m.endJob(v)
+		if err := v.connection.client().WriteCaptureRecord(ctx, v.capture, ceph.CaptureRecord{Pool: v.record.Pool, Volume: v.name}); err != nil {
+			return err
+		}
+	}
+	return send()
+}
+
+func (m *Manager) runRestore(ctx context.Context, node, handle string, send func() error) error {
+	v, err := m.newJobVolume(ctx, node, handle)
+	if err != nil {
+		return err
+	}
+	defer m.endJob(v)
+	if v.record.Restored {
+		return nil
+	}
+	// As a change of the provisioner, this cannot overlap with the deletion of the volume.
+	erase := &change{method: "the preparation of the volume", request: &csi.DeleteVolumeRequest{VolumeId: handle}}
+	if _, err := m.Provisioner.await(ctx, v.name, erase, func(ctx context.Context) (proto.Message, error) {
+		return nil, v.connection.eraseVolume(ctx, v.volumes, v.name)
+	}); err != nil {
+		return err
+	}
+	m.jobs.add(v)
+	if err := send(); err != nil {
+		return err
+	}
+	return v.connection.client().MarkRestored(ctx, v.name)
+}
+
+// eraseVolume replaces an unused volume with an empty one, because an earlier attempt may have written to it.
+func (c connection) eraseVolume(ctx context.Context, volumes ceph.Volumes, name string) error {
+	record, err := c.client().VolumeRecord(ctx, name)
+	if err != nil {
+		return err
+	}
+	if record.Used {
+		return fmt.Errorf("the volume %s has been used, and a restore never overwrites data: delete the PVC, and repeat the restore", name)
+	}
+	if err := volumes.Revoke(ctx, name, ceph.AnyAttachment); err != nil {
+		return err
+	}
+	if err := volumes.Delete(ctx, name); err != nil {
+		return err
+	}
+	if err := volumes.Create(ctx, name, record.Size, nil); err != nil {
+		return err
+	}
+	return c.finishVolume(ctx, volumes, name, &record, false)
+}
+
+// newJobVolume fails while Ceph has no quorum, so that no hook runs in vain. The caller must call endJob.
+func (m *Manager) newJobVolume(ctx context.Context, node, handle string) (*jobVolume, error) {
+	pool, name, err := cephapi.ParseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	v := &jobVolume{node: node, handle: handle, name: name}
+	if v.connection, err = m.connection(); err != nil {
+		return nil, err
+	}
+	if v.volumes, err = v.connection.pool(pool); err != nil {
+		return nil, err
+	}
+	if v.record, err = v.connection.client().VolumeRecord(ctx, name); err != nil {
+		return nil, fmt.Errorf("%w: see `controld storage`", markNoAnswer(err))
+	}
+	if v.record.Pool != pool {
+		return nil, fmt.Errorf("the volume %s is in the pool %s, not in %s: correct its PV", name, v.record.Pool, pool)
+	}
+	v.ctx, v.cancel = context.WithCancel(ctx)
+	return v, nil
+}
+
+// endJob ends a node's access to a volume. After a failure, removeOldCaptures or the next attempt of the restore does that.
+func (m *Manager) endJob(v *jobVolume) {
+	v.cancel()
+	m.jobs.remove(v)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), jobCleanupTimeout)
+	defer cancel()
+	var err error
+	switch snapshot := (ceph.Snapshot{Volume: v.name, Name: v.capture}); {
+	case v.snapshotFailed: // The record stays for removeOldCaptures.
+		err = v.volumes.DeleteCapture(ctx, snapshot)
+	case v.capture != "":
+		err = v.connection.deleteCapture(ctx, v.record.Pool, snapshot)
+	case v.attachment.ID != "":
+		err = v.volumes.Revoke(ctx, v.name, v.attachment.Is)
+	}
+	if err != nil {
+		m.Log.Warn("cannot clean up in Ceph after a backup or restore", "volume", v.handle, "err", err)
+	}
+}
+
+func (c connection) deleteCapture(ctx context.Context, pool string, s ceph.Snapshot) error {
+	volumes, err := c.pool(pool)
+	if err == nil {
+		err = volumes.DeleteCapture(ctx, s)
+	}
+	if err != nil {
+		return err
+	}
+	return c.client().DeleteCaptureRecord(ctx, s.Name)
+}
+
+// removeOldCaptures deletes the captures that belong to no job. Only the leader may call it.
+func (m *Manager) removeOldCaptures(ctx context.Context, c connection) error {
+	records, err := c.client().CaptureRecords(ctx)
+	for name, r := range records {
+		if m.jobs.find(func(v *jobVolume) bool { return v.capture == name }) == nil {
+			err = errors.Join(err, c.deleteCapture(ctx, r.Pool, ceph.Snapshot{Volume: r.Volume, Name: name}))
+		}
+	}
+	return err
+}
+
+func (m *Manager) snapshotForJob(ctx context.Context, request cephapi.JobSnapshotRequest) error {
+	return m.jobs.use(hostapi.CallingNode(ctx), request.Handle, func(v *jobVolume) error {
+		if v.capture == "" {
+			return fmt.Errorf("the volume %s is being restored, not backed up", v.name)
+		}
+		err := v.volumes.CreateSnapshot(v.ctx, ceph.Snapshot{Volume: v.name, Name: v.capture})
+		v.snapshotFailed = v.snapshotFailed || err != nil
+		return err
+	})
+}
+
+func (m *Manager) attachForJob(ctx context.Context, request cephapi.AttachRequest) (result cephapi.JobAccess, err error) {
+	err = m.jobs.use(hostapi.CallingNode(ctx), request.Handle, func(v *jobVolume) (err error) {
+		result, err = v.grant(request.ID)
+		return err
+	})
+	return result, err
+}
+
+// grant requires v.mu.
+func (v *jobVolume) grant(id string) (_ cephapi.JobAccess, err error) {
+	if v.attachment.ID != "" {
+		return cephapi.JobAccess{}, fmt.Errorf("this job has already attached the volume %s", v.name)
+	}
+	var access ceph.Access
+	if v.capture != "" {
+		v.attachment = ceph.Attachment{Volume: v.capture, ID: id, Node: v.node}
+		access, err = v.volumes.GrantCapture(v.ctx, v.name, v.attachment)
+	} else {
+		v.attachment = ceph.Attachment{Volume: v.name, ID: id, Node: v.node}
+		access, err = v.volumes.Grant(v.ctx, v.attachment)
+	}
+	return cephapi.JobAccess{
+		Access: cephapi.Access{Monitors: access.Monitors, User: access.User, Key: string(access.Key), Path: access.Path, FileSystem: v.connection.FileSystem},
+		Volume: v.attachment.Volume, FSType: v.record.FSType,
+	}, err
+}

@@ -1,0 +1,203 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/features/ceph"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+const (
+	// copies is the number of hosts that hold each piece of data.
+	copies           = 3
+	diskPollInterval = 3 * time.Second
+	diskStartTimeout = 10 * time.Minute
+	// backfillFullPercent is the usage at which Ceph stops moving data to a disk.
+	backfillFullPercent = 90
+)
+
+// ownCluster returns the connection and the disks of a Ceph cluster that `controld storage enable` has set up.
+func (m *Manager) ownCluster(ctx context.Context) (connection, []ceph.Disk, error) {
+	c, err := m.connection()
+	switch {
+	case err != nil:
+		return c, nil, err
+	case !c.SetUpByTripod:
+		return c, nil, errors.New("this Ceph cluster was not set up by `controld storage enable`: manage its disks with its own tools")
+	case c.MonitorKey != "":
+		return c, nil, errors.New("the setup of Ceph is not complete: run `controld storage enable` again")
+	}
+	if err := m.Operations.Check(ctx, operation.StorageChange); err != nil {
+		return c, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout) // A new manager takes some time to start.
+	defer cancel()
+	all, silent, err := c.disks(ctx)
+	for i := range all {
+		all[i].Up = all[i].Up && !slices.Contains(silent, all[i].ID)
+	}
+	return c, all, err
+}
+
+func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, report progress) error {
+	if request.Device == "" {
+		return errors.New("name the disk's path: see `lsblk --paths` on the host")
+	}
+	if request.Memory < cephapi.MinDiskMemory {
+		return fmt.Errorf("%s of memory are too little for a disk: use --memory 1Gi or more", disks.Bytes(request.Memory))
+	}
+	if request.Memory < cephapi.AdvisedDiskMemory {
+		report(fmt.Sprintf("With less than %s of memory, the disk can be very slow.", disks.Bytes(cephapi.AdvisedDiskMemory)))
+	}
+	c, _, err := m.ownCluster(ctx)
+	if err != nil {
+		return err
+	}
+	monitors, err := c.client().MonitorMap(ctx)
+	if err != nil {
+		return err
+	}
+	h, err := m.inspect(ctx, request.Node, request.Device)
+	if err != nil {
+		return err
+	}
+	problems := h.problems(c.FSID, monitors.MinRelease, request.Memory)
+	if h.DiskError != "" {
+		problems = append(problems, fmt.Errorf("node %s: %s", request.Node, h.DiskError))
+	}
+	if err := preflightError(problems); err != nil {
+		return err
+	}
+	if hostapi.IsDryRun(ctx) {
+		return nil
+	}
+	report(fmt.Sprintf("Preparing %s on %s.", request.Device, request.Node))
+	c.Monitors = monitors.Addresses
+	key, err := c.client().KeyOf(ctx, "client.bootstrap-osd")
+	if err == nil {
+		_, err = callNode(ctx, m, h.node, cephapi.InstallRoute, cephapi.InstallRequest{Daemons: true})
+	}
+	if err == nil {
+		_, err = callNode(ctx, m, h.node, cephapi.ConfigureRoute, c.configFor(h))
+	}
+	if err != nil {
+		return err
+	}
+	id, err := callNode(ctx, m, h.node, cephapi.CreateOSDRoute, cephapi.OSDConfig{Device: request.Device, Memory: request.Memory, BootstrapKey: string(key)})
+	if err != nil {
+		return fmt.Errorf("%w: see whether `controld storage disk list` has the disk", err)
+	}
+	if err := c.client().SetDiskMemory(ctx, id, request.Memory); err != nil {
+		return err
+	}
+	report(fmt.Sprintf("Starting the disk %d.", id))
+	if err := c.awaitDisk(ctx, id, request.Node, diskStartTimeout); err != nil {
+		return err
+	}
+	return m.refresh(ctx)
+}
+
+// awaitDisk waits until a new disk runs and reports its size, which the removal of the disk that it replaces needs.
+func (c connection) awaitDisk(ctx context.Context, id int, node string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	isReady := func(d ceph.Disk) bool { return d.ID == id && d.Up && (d.Bytes > 0 || !d.In) }
+	failure := fmt.Errorf("it is not known whether the disk %d has started, because Ceph has not listed its disks: see `controld storage`", id)
+	for {
+		all, err := c.client().Disks(ctx)
+		if slices.ContainsFunc(all, isReady) {
+			return nil
+		}
+		if err == nil {
+			failure = fmt.Errorf("the disk %d has not started: open TCP ports 6800 to 7568, and see `journalctl -u ceph-osd@%[1]d` on %s", id, node)
+		}
+		if !delay.Sleep(ctx, time.Second) {
+			return failure
+		}
+	}
+}
+
+// checkRemoval returns why the other disks cannot take the data of one.
+func checkRemoval(removed ceph.Disk, all []ceph.Disk) error {
+	if removed.Host == "" { // It has never started.
+		return nil
+	}
+	usable, used, totalUsed := map[string]int64{}, map[string]int64{}, int64(0)
+	for _, d := range all {
+		used[d.Host] += d.UsedBytes
+		totalUsed += d.UsedBytes
+		if d.ID != removed.ID && d.Up && d.In {
+			usable[d.Host] += d.Bytes / 100 * backfillFullPercent
+		}
+	}
+	if len(usable) < copies {
+		return fmt.Errorf("without the disk %d, only %d hosts would have a working disk, but Ceph keeps %d copies: add the new disk first", removed.ID, len(usable), copies)
+	}
+	if len(usable) > copies {
+		return nil
+	}
+	// Each of three hosts holds one copy of everything.
+	for _, name := range slices.Sorted(maps.Keys(usable)) {
+		needed := totalUsed / copies
+		if name == removed.Host {
+			needed = max(needed, used[name])
+		}
+		if usable[name] < needed {
+			return fmt.Errorf("without the disk %d, the disks of %s would lack the space for %s of data: add a disk there first", removed.ID, name, disks.Bytes(needed))
+		}
+	}
+	return nil
+}
+
+func (m *Manager) removeDisk(ctx context.Context, request cephapi.RemoveDiskRequest, report progress) error {
+	c, all, err := m.ownCluster(ctx)
+	if err != nil {
+		return err
+	}
+	isRemoved := func(d ceph.Disk) bool { return d.ID == request.ID }
+	i := slices.IndexFunc(all, isRemoved)
+	if i < 0 {
+		return fmt.Errorf("there is no disk %d: see `controld storage disk list`", request.ID)
+	}
+	disk := all[i]
+	if err := checkRemoval(disk, all); err != nil || hostapi.IsDryRun(ctx) {
+		return err
+	}
+	if err := c.client().EmptyDisk(ctx, disk.ID); err != nil {
+		return err
+	}
+	for shown := ""; disk.Host != ""; {
+		needed, err := c.client().IsDiskNeeded(ctx, disk.ID)
+		if !needed {
+			break
+		}
+		state := "Waiting until all data has three copies on the other disks."
+		if all, _ := c.client().Disks(ctx); err == nil && slices.ContainsFunc(all, isRemoved) && disk.Up {
+			state = fmt.Sprintf("Moving the data of the disk %d: %d placement groups remain.", disk.ID, all[slices.IndexFunc(all, isRemoved)].PlacementGroups)
+		} else if err != nil {
+			state = fmt.Sprintf("Waiting for Ceph: %v", err)
+		}
+		if state != shown {
+			report(state)
+		}
+		if shown = state; !delay.Sleep(ctx, diskPollInterval) {
+			return ctx.Err()
+		}
+	}
+	if disk.Host != "" {
+		m.retire(ctx, disk.Host, cephapi.RetireRequest{FSID: c.FSID, OSD: &disk.ID}, report)
+	}
+	if err := c.client().PurgeDisk(ctx, disk); err != nil {
+		return err
+	}
+	return m.refresh(ctx)
+}

@@ -1,0 +1,107 @@
+package peer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+// Manager is the feature.
+type Manager struct {
+	*feature.Peer
+	secrets *secretstore.Store
+	// changing is held by the command that changes Ceph's hosts or the connection.
+	changing sync.Mutex
+	// Provisioner serves the provisioner while this peer leads.
+	Provisioner *Provisioner
+	// OutdatedHosts describes the peers whose package predates Ceph. The returned version guards the write of a connection.
+	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)
+
+	lastWarnings atomic.Pointer[[]health.Warning]
+	// monitorsAnswered is what the last health check found. Only monitorHealth uses it.
+	monitorsAnswered bool
+	jobs             jobVolumes
+}
+
+// New returns a Manager. It starts nothing.
+func New(local *feature.Peer, secrets *secretstore.Store) *Manager {
+	m := &Manager{Peer: local, secrets: secrets}
+	m.Provisioner = &Provisioner{manager: m, deleteCallTimeout: changeWait, changes: map[string]*change{}}
+	return m
+}
+
+// Feature serves the operator and the nodes.
+func (m *Manager) Feature() feature.Feature {
+	return feature.Feature{
+		Tasks:       []feature.Task{{Name: "Ceph health", Run: m.monitorHealth}},
+		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("ceph", m.lead)},
+		Routes: []hostapi.Handler{
+			hostapi.Handle(cephapi.AttachRoute, m.attach),
+			hostapi.Handle(cephapi.AttachmentsRoute, hostapi.NoRequest(m.attachmentsOfCaller)),
+			hostapi.Handle(cephapi.ReleaseRoute, hostapi.NoResponse(m.release)),
+			hostapi.Handle(cephapi.JobSnapshotRoute, hostapi.NoResponse(m.snapshotForJob)),
+			hostapi.Handle(cephapi.JobAttachRoute, m.attachForJob),
+			hostapi.Handle(toolsRoute, findTools),
+			hostapi.Handle(cephapi.StatusRoute, hostapi.NoRequest(m.status)),
+			handleChange(m, cephapi.ConnectRoute, m.connect),
+			handleChange(m, cephapi.DisconnectRoute, m.disconnect),
+			handleChange(m, cephapi.EnableRoute, m.enable),
+			handleChange(m, cephapi.AddDiskRoute, m.addDisk),
+			handleChange(m, cephapi.RemoveDiskRoute, m.removeDisk),
+		},
+		HostWarnings: m.hostWarnings,
+		Warnings:     m.warnings,
+	}
+}
+
+// progress reports a step of a change to the operator.
+type progress func(message string)
+
+// warnf reports a part of the change that has failed or is not verified.
+func (report progress) warnf(format string, args ...any) {
+	report(cephapi.WarningPrefix + fmt.Sprintf(format, args...))
+}
+
+// handleChange streams the progress of a change. An error before the first step is an ordinary error response.
+func handleChange[Request any](m *Manager, route hostapi.Route[Request, hostapi.Raw], change func(context.Context, Request, progress) error) hostapi.Handler {
+	return hostapi.HandleRaw(route, func(w http.ResponseWriter, r *http.Request) {
+		request, err := route.Decode(r)
+		if err == nil && m.Identity.Alone {
+			err = errors.New("a test restore must not use the Ceph cluster of the production cluster")
+		}
+		if err == nil && !m.changing.TryLock() {
+			err = errors.New("another `controld storage` command is running on this peer: wait for it, or interrupt it")
+		}
+		if err != nil {
+			route.Errors.Write(w, err)
+			return
+		}
+		defer m.changing.Unlock()
+		started := false
+		send := func(p cephapi.Progress) { // If writing fails, the request's context ends too.
+			started = true
+			_ = json.NewEncoder(w).Encode(p)
+			_ = http.NewResponseController(w).Flush()
+		}
+		switch err := change(r.Context(), request, func(message string) { send(cephapi.Progress{Message: message}) }); {
+		case err == nil:
+			send(cephapi.Progress{Done: true})
+		case started:
+			send(cephapi.Progress{Error: err.Error()})
+		default:
+			route.Errors.Write(w, err)
+		}
+	})
+}

@@ -1,0 +1,69 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+func connectionWithMonitorOnA() connection {
+	return connection{SetUpByTripod: true, Hosts: []string{"a", "b"}, Monitors: map[string]netip.AddrPort{"a": netip.MustParseAddrPort("192.0.2.1:3300")}}
+}
+
+func TestCheckAddressChange_RefusesOnlyAddressesInUse(t *testing.T) {
+	silent := errors.New("no answer")
+	for name, c := range map[string]struct {
+		host, from  string
+		disksErr    error
+		wantRefused bool
+	}{
+		"monitor":                         {"a", "192.0.2.1", nil, true},
+		"OSD":                             {"b", "192.0.2.2", nil, true},
+		"daemons that have moved":         {"b", "192.0.2.20", nil, false},
+		"no answer, host with daemons":    {"b.example", "192.0.2.20", silent, true},
+		"no answer, host without daemons": {"c", "192.0.2.3", silent, false},
+	} {
+		hosts, disks := []peer.AddressChange{{Name: c.host, From: c.from}}, []netip.Addr{netip.MustParseAddr("192.0.2.2")}
+		if err := connectionWithMonitorOnA().checkAddressChange(hosts, disks, c.disksErr); (err != nil) != c.wantRefused {
+			t.Errorf("%s: got %v, want refused=%t", name, err, c.wantRefused)
+		}
+	}
+}
+
+func TestMovedMonitors_NeedAnotherAddressAndNoQuorumMembership(t *testing.T) {
+	for _, c := range []struct {
+		address string
+		quorum  []string
+		want    int
+	}{{"192.0.2.1", nil, 0}, {"192.0.2.9", []string{"a"}, 0}, {"192.0.2.9", nil, 1}} {
+		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Address: c.address}}}}
+		if got := movedMonitors(connectionWithMonitorOnA(), c.quorum, []*corev1.Node{node}); len(got) != c.want {
+			t.Errorf("%+v: got %v, want %d warnings", c, got, c.want)
+		}
+	}
+}
+
+func TestConnect_RefusesAnOutdatedPeer(t *testing.T) {
+	m := New(&feature.Peer{}, nil)
+	m.OutdatedHosts = func(context.Context, operation.Kind) ([]string, records.Version, error) {
+		return []string{"peer b has version 1 installed"}, records.Version{}, nil
+	}
+	_, _, enableErr := m.planEnable(t.Context(), []string{"a", "b", "c"})
+	for _, err := range []error{enableErr, m.connect(t.Context(), cephapi.ConnectRequest{}, nil)} {
+		if !strings.Contains(fmt.Sprint(err), "peer b has version 1") {
+			t.Errorf("got %v, want a refusal that names peer b", err)
+		}
+	}
+}

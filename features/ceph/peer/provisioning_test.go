@@ -1,0 +1,77 @@
+//go:build system
+
+package peer
+
+import (
+	"errors"
+	"net/netip"
+	"testing"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/features/ceph"
+	"github.com/tripod-cluster/tripod/features/ceph/cephtest"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+)
+
+func TestMain(m *testing.M) { cephtest.Main(m) }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestProvisioning(t *testing.T) {
+	cluster := cephtest.Start(t)
+	c := connection{
+		Monitors: map[string]netip.AddrPort{"host1": cluster.Admin.Monitors[0]}, User: cluster.Admin.User, Key: string(cluster.Admin.Key),
+		BlockPool: cluster.BlockPool.Name, FileSystem: cluster.FileSystem.Name,
+	}
+	for _, pool := range []string{cephapi.Replicated, cephapi.Shared} {
+		t.Run(pool+"-SnapshotOutlivesItsVolume", func(t *testing.T) { testSnapshot(t, c, pool) })
+		t.Run(pool+"-BackupJobReachesOnlyItsVolume", func(t *testing.T) { testBackupJob(t, c, pool) })
+		t.Run(pool+"-RestoreJobStartsEmpty", func(t *testing.T) { testRestoreJob(t, c, pool) })
+	}
+}
+
+func testSnapshot(t *testing.T, c connection, pool string) {
+	ctx, source, copied, snapshot := t.Context(), pool+"-source", pool+"-copy", pool+"-snapshot"
+	request := &csi.CreateVolumeRequest{CapacityRange: &csi.CapacityRange{RequiredBytes: 16 << 20}}
+	_, err := c.createVolume(ctx, pool, source, request)
+	must(t, err)
+	taken, err := c.createSnapshot(ctx, pool, ceph.Snapshot{Volume: source, Name: snapshot})
+	must(t, err)
+	_, err = c.getVolume(ctx, pool+"/"+source)
+	must(t, err)
+	must(t, c.deleteVolume(ctx, pool, source, true))
+	if _, err := c.getVolume(ctx, pool+"/"+source); !errors.Is(err, ceph.ErrNotFound) {
+		t.Errorf("got %v for a deleted volume, want it missing", err)
+	}
+	handle := taken.GetSnapshot().GetSnapshotId()
+	if list, err := c.listSnapshots(ctx, handle); err != nil || len(list.GetEntries()) != 1 || list.GetEntries()[0].GetSnapshot().GetSizeBytes() != 16<<20 {
+		t.Fatalf("got the snapshots %v and error %v, want one of 16 MiB", list, err)
+	}
+
+	request.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: handle}}}
+	create := func() error { _, err := c.createVolume(ctx, pool, copied, request); return err }
+	poll.UntilNoError(t, cephtest.Timeout, "the copy", create)
+	must(t, c.deleteSnapshot(ctx, snapshot))
+	must(t, create()) // A new leader repeats the call after the snapshot is gone.
+	if err := c.deleteVolume(ctx, pool, copied, true); status.Code(err) != codes.AlreadyExists {
+		t.Errorf("%s: got %v, want the copy to count as data", disks.DeleteUntouched, err)
+	}
+	must(t, c.deleteVolume(ctx, pool, copied, false))
+	if err := create(); !errors.Is(err, ceph.ErrNotFound) {
+		t.Errorf("got %v without the snapshot, want an error instead of an empty volume", err)
+	}
+	must(t, c.deleteVolume(ctx, pool, copied, true))
+	if records, err := c.client().VolumeRecords(ctx, pool); len(records) > 0 || err != nil {
+		t.Errorf("got the records %v and error %v, want none", records, err)
+	}
+}

@@ -1,0 +1,148 @@
+package peer
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/api/autoscaling"
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// defaultMaxFenced allows the largest minority: one node of three, or two of five.
+const defaultMaxFenced = "49%"
+
+type settings struct {
+	Format    int    `json:"format"`
+	Enabled   bool   `json:"enabled"`
+	MaxFenced string `json:"maxFenced,omitempty"`
+	// Epoch changes each time that fencing is enabled. A record of an earlier epoch is never revoked, because its node may
+	// have been reinstalled or downgraded while fencing was off.
+	Epoch string `json:"epoch,omitempty"`
+	// leaseSeconds comes from leaseTimeKey, which is only written together with the settings. It is 0 without that key.
+	leaseSeconds int
+}
+
+func (s settings) maxFenced() string { return cmp.Or(s.MaxFenced, defaultMaxFenced) }
+
+// allowsRevoking reports whether the leader may begin to fence the node of a record.
+func (s settings) allowsRevoking(r record) bool {
+	return s.Enabled && r.Epoch == s.Epoch && r.Lease.Revocable()
+}
+
+// limitFor returns how many of so many nodes may be fenced. A percentage is rounded down, but allows at least one.
+func limitFor(maxFenced string, nodes int) (int, error) {
+	digits, percent := strings.CutSuffix(maxFenced, "%")
+	n, err := strconv.Atoi(digits)
+	switch {
+	case err != nil || n < 1 || percent && n > 100:
+		return 0, fmt.Errorf("--max-fenced %q is not valid: use a positive number of nodes, or a percentage from 1%% to 100%%", maxFenced)
+	case percent:
+		return max(1, nodes*n/100), nil
+	}
+	return n, nil
+}
+
+// Configure stores the settings. It changes nothing if they are in effect already.
+func (m *Manager) Configure(ctx context.Context, request peer.FencingRequest) error {
+	if _, err := limitFor(cmp.Or(request.MaxFenced, defaultMaxFenced), 0); err != nil {
+		return err
+	}
+	leaseSeconds, err := parseLeaseTime(request.LeaseTime)
+	if err != nil {
+		return err
+	}
+	for {
+		if err := m.tryConfigure(ctx, request, leaseSeconds); !errors.Is(err, records.ErrChanged) {
+			return err
+		}
+	}
+}
+
+func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest, leaseSeconds int) error {
+	if err := m.cfg.Records.ReadIndex(ctx); err != nil {
+		return fmt.Errorf("read the fencing settings: %w: see `controld status`", err)
+	}
+	current, version, err := m.leases.settings()
+	if err != nil {
+		return err
+	}
+	next := current
+	next.Enabled, next.MaxFenced = request.Enabled, cmp.Or(request.MaxFenced, current.MaxFenced)
+	next.leaseSeconds = cmp.Or(leaseSeconds, current.leaseSeconds)
+	if next == current {
+		return nil
+	}
+	next.Format = format
+	if !next.Enabled || current.Enabled {
+		return m.storeSettings(ctx, current, next, version)
+	}
+	outdated, plan, err := m.cfg.OutdatedHosts(ctx, operation.EnableFencing)
+	if err != nil {
+		return fmt.Errorf("cannot enable fencing: %w", err)
+	}
+	next.Epoch, next.leaseSeconds = rand.Text(), cmp.Or(next.leaseSeconds, defaultLeaseSeconds)
+	return m.cfg.Operations.Admit(ctx, operation.EnableFencing, func(ctx context.Context) error {
+		if len(outdated) > 0 {
+			return fmt.Errorf("cannot enable fencing: %s", outdated[0])
+		}
+		return m.storeSettings(ctx, current, next, version, plan)
+	})
+}
+
+func (m *Manager) storeSettings(ctx context.Context, current, next settings, guards ...records.Version) error {
+	if hostapi.IsDryRun(ctx) {
+		return nil
+	}
+	values := map[string]any{settingsKey: next}
+	if next.leaseSeconds != current.leaseSeconds {
+		values[leaseTimeKey] = storedLeaseTime{Format: format, Seconds: next.leaseSeconds}
+	}
+	if err := m.cfg.Records.Write(ctx, values, guards...); err != nil {
+		return err
+	}
+	m.cfg.Log.Info("changed the fencing settings", "enabled", next.Enabled, "maxFenced", next.maxFenced(), "leaseTime", next.leaseTime())
+	return nil
+}
+
+// CheckUnused returns an error unless fencing is disabled and no node depends on a lease. A write that relies on the
+// result must be guarded by the returned version.
+func (m *Manager) CheckUnused() (records.Version, error) {
+	current, version, err := m.leases.settings()
+	switch {
+	case err != nil || version.Revision == 0:
+		return version, err
+	case current.Enabled:
+		return version, errors.New("fencing is enabled: run `controld fencing disable` first")
+	case !m.cachesSynced():
+		return version, errNotReady
+	}
+	for _, n := range m.allNodes() {
+		if n.err != nil {
+			return version, n.err
+		}
+		if n.revokedOrFenced() || n.Lease.IsArmed() && !autoscaling.Suspended(n.node) {
+			return version, fmt.Errorf("node %s has not released its fencing lease: bring it back, or power it off and delete its Node", n.node.Name)
+		}
+	}
+	return version, nil
+}
+
+// EnabledIn reports whether fencing is enabled in a store that does not serve, such as a snapshot. s may be nil.
+// Unreadable settings count as enabled.
+func EnabledIn(s *store.Store) bool {
+	if s == nil {
+		return false
+	}
+	var stored settings
+	_, err := records.Store{Local: s}.Get(settingsKey, &stored)
+	return err != nil || stored.Enabled
+}

@@ -1,0 +1,57 @@
+package enroll
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
+)
+
+// joinPlan is a join that the cluster has accepted, but that has changed nothing yet.
+type joinPlan struct {
+	id       peer.Identity
+	client   *joinClient
+	response *peer.JoinResponse
+}
+
+// plan asks the cluster whether it would admit this host, and checks the host against the answer. id is the identity of an
+// unfinished join, or zero to choose a new one. The plan is incomplete if a check failed.
+func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, health.Report) {
+	var report health.Report
+	failed := func(err error) (joinPlan, health.Report) {
+		return joinPlan{}, append(report, failedCheck(health.CheckCluster, err, "correct this, and run the command again"))
+	}
+	token, host, err := parsePeerToken(o.Line)
+	if err != nil {
+		return failed(err)
+	}
+	if id.ID == "" {
+		if id, report = chooseNameAndAddress(o.Config, o.Name, o.Advertise, "", host); report.Err() != nil {
+			return joinPlan{}, report
+		}
+		id.Phase = peer.PhaseJoining
+		if id.ID, err = peer.NewID(); err != nil {
+			return failed(err)
+		}
+	}
+	if token, err = jointoken.Resolve(ctx, token, host, nil); err != nil {
+		return failed(err)
+	}
+	client := newJoinClient(token, host)
+	if client.nonce, err = o.nonceFile().read(); err != nil {
+		return failed(err)
+	}
+	response, err := client.dryRun(ctx, joinRequest(o.Config, id))
+	if err != nil {
+		return failed(err)
+	}
+	if err := o.CheckSettings.run(o.Config, response.KubernetesMinor); err != nil {
+		return joinPlan{}, append(report, failedCheck(health.CheckConfiguration, err, ""))
+	}
+	id.Cluster = response.Cluster
+	return joinPlan{id, client, response}, append(report,
+		health.CheckCluster.Pass(fmt.Sprintf("%s accepts the token, the name and the address, and the clocks agree", host)),
+		existingNetworksCheck(id), proxyCheck(id))
+}

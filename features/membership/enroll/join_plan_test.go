@@ -1,0 +1,41 @@
+package enroll
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
+)
+
+func TestJoin_ChecksTheSettingsForTheClustersVersion(t *testing.T) {
+	const emulated = kubeversion.Built - 1
+	token, host := cluster(t, 0, func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(peer.JoinResponse{Cluster: peer.DefaultCluster(), KubernetesMinor: emulated})
+	})
+	o := JoinOptions{Config: peer.Config{StateDir: t.TempDir()}, Line: token.Word() + "@" + host}
+	o.CheckSettings = func(_ peer.Config, minor kubeversion.Minor) error {
+		if minor == emulated {
+			return errors.New("a gate lacks its dependency")
+		}
+		return nil
+	}
+	_, report := o.plan(t.Context(), peer.Identity{ID: "1", Name: "b", Address: hostAddress})
+	if got := fmt.Sprint(report.Err()); !strings.Contains(got, "a gate lacks its dependency") {
+		t.Errorf("got %s, want the settings refused for %s", got, emulated)
+	}
+}
+
+func TestJoin_RepeatOnAPeerThatDoesNotStartAdvisesAReset(t *testing.T) {
+	enterIsolatedNamespaces(t)
+	id := peer.Identity{ID: "1", Name: "b", Address: hostAddress}
+	_, err := ensureServing(t.Context(), peer.Config{StateDir: t.TempDir()}, id, &service{conn: stoppedSystemdUnit{}}, io.Discard)
+	if !strings.Contains(fmt.Sprint(err), "controld join --reset") {
+		t.Errorf("got %v, want the advice for a removed peer", err)
+	}
+}

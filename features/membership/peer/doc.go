@@ -1,0 +1,2 @@
+// Package peer adds peers to the Raft cluster, removes them, and issues join tokens.
+package peer

@@ -1,0 +1,195 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/features/supply"
+	"github.com/tripod-cluster/tripod/internal/pki"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+const (
+	defaultTokenTTL = 24 * time.Hour
+	// tokenSecretPrefix and a token's ID form the name of its Secret.
+	tokenSecretPrefix = "bootstrap-token-"
+	// tokenWriteTimeout is how long storing a token is retried.
+	tokenWriteTimeout = 20 * time.Second
+	// tokenAuditUser is the user name under which the audit log records new join tokens.
+	tokenAuditUser = "system:tripod:join-tokens"
+)
+
+// TokenIssuer creates join tokens. All fields are required.
+type TokenIssuer struct {
+	Identity peer.Identity
+	APIPort  int
+	PKI      pki.Dir
+	API      *localapi.Handle
+	Records  records.Store
+	Secrets  *secretstore.Store
+	Catalog  func() (*supply.Catalog, error)
+}
+
+// Create makes a join token: a bootstrap token Secret that expires, in the
+// form of https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/.
+// In a hardened cluster, a peer token is a peerToken instead.
+func (i *TokenIssuer) Create(ctx context.Context, q peer.TokenRequest) (peer.TokenResponse, error) {
+	var out peer.TokenResponse
+	if q.TTL == 0 {
+		q.TTL = defaultTokenTTL
+	}
+	if err := peer.CheckTokenTTL(q.TTL); err != nil {
+		return out, err
+	}
+	client, err := i.auditedClient()
+	if err != nil {
+		return out, err
+	}
+	catalog, err := i.Catalog()
+	if err != nil {
+		return out, err
+	}
+	return i.issueToken(ctx, client, q, catalog.Packages > 0 && !q.SkipApt)
+}
+
+// issueToken stores a token, and with withApt also returns the command that sets up apt on a new host.
+func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interface, q peer.TokenRequest, withApt bool) (peer.TokenResponse, error) {
+	var out peer.TokenResponse
+	ca, err := i.PKI.Authority()
+	if err != nil {
+		return out, err
+	}
+	tok, err := pki.NewToken(q.Role, pki.HashCA(ca.Cert))
+	if err != nil {
+		return out, err
+	}
+	if out.Expires, err = i.store(ctx, client, tok, q.TTL, q.SingleUse); err != nil {
+		return out, err
+	}
+	out.Word, out.SingleUse = tok.Word(), q.SingleUse
+	// Use this peer's own address, because no leader may be holding the virtual IP when the host joins.
+	out.Host = i.Identity.Address
+	if i.APIPort != apiserver.DefaultPort {
+		out.Host = net.JoinHostPort(out.Host, strconv.Itoa(i.APIPort))
+	}
+	switch {
+	case !withApt:
+	case q.Role == pki.RoleNode:
+		out.Apt, err = i.aptSetupCommand(tok)
+	default:
+		// Use a separate node token. The command ends up in the shell history of workers, and a peer token gives access
+		// to the CA keys.
+		var node peer.TokenResponse
+		node, err = i.issueToken(ctx, client, peer.TokenRequest{Role: pki.RoleNode, TTL: q.TTL}, true)
+		out.Apt = node.Apt
+	}
+	return out, err
+}
+
+// auditedClient returns the client that stores tokens, or an error if this peer cannot store any now.
+func (i *TokenIssuer) auditedClient() (kubernetes.Interface, error) {
+	if i.Identity.Alone {
+		return nil, peer.ErrDrill
+	}
+	if _, err := i.API.Client(); err != nil {
+		return nil, err
+	}
+	return kubernetes.NewForConfig(i.API.Server().LoopbackConfigAs(tokenAuditUser))
+}
+
+// store makes a token valid, and returns when it expires.
+func (i *TokenIssuer) store(ctx context.Context, client kubernetes.Interface, tok pki.Token, ttl time.Duration, singleUse bool) (time.Time, error) {
+	if tok.Role != pki.RolePeer {
+		if singleUse {
+			return time.Time{}, errors.New("only a peer token can be limited to one use")
+		}
+		return storeToken(ctx, client, tok, ttl)
+	}
+	// A peer that lags may not know that the cluster is hardened.
+	if err := retryTokenWrite(ctx, i.Secrets.Records.ReadIndex); err != nil {
+		return time.Time{}, err
+	}
+	switch settings, err := i.Secrets.Settings(); {
+	case err != nil:
+		return time.Time{}, err
+	case settings.Hardened():
+		return peerTokenStore{i.Secrets}.add(ctx, client, tok, ttl, singleUse)
+	case singleUse:
+		return time.Time{}, errors.New("a single-use token needs a hardened cluster: run `controld harden` first")
+	}
+	return storeToken(ctx, client, tok, ttl)
+}
+
+func expiryAfter(ttl time.Duration) time.Time { return time.Now().Add(ttl).UTC().Truncate(time.Second) }
+
+// storeToken creates the Secret of a token, unless it exists. It fails if another token has the same ID.
+func storeToken(ctx context.Context, client kubernetes.Interface, tok pki.Token, ttl time.Duration) (expires time.Time, err error) {
+	expires = expiryAfter(ttl)
+	data := map[string]string{
+		"token-id": tok.ID, "token-secret": tok.Secret,
+		"expiration":                     expires.Format(time.RFC3339),
+		"usage-bootstrap-authentication": "true",
+		"description":                    "join token for a " + string(tok.Role) + ", made by controld",
+	}
+	switch tok.Role {
+	case pki.RolePeer:
+		data["auth-extra-groups"] = apiserver.GroupPeerBootstrappers
+	case pki.RoleNode:
+	default:
+		return expires, fmt.Errorf("unknown role %q (known: peer, node)", tok.Role)
+	}
+	_, err = ensureTokenSecret(ctx, client, tok, data)
+	return expires, err
+}
+
+// ensureTokenSecret creates the Secret of a token. It accepts an existing Secret only if that has the same secret and
+// groups, as after a write whose response was lost.
+func ensureTokenSecret(ctx context.Context, client kubernetes.Interface, tok pki.Token, data map[string]string) (stored *corev1.Secret, err error) {
+	s := &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Name: tokenSecretPrefix + tok.ID, Namespace: metav1.NamespaceSystem},
+		Type:       corev1.SecretTypeBootstrapToken,
+		StringData: data,
+	}
+	secrets, existed := client.CoreV1().Secrets(s.Namespace), false
+	err = retryTokenWrite(ctx, func(ctx context.Context) (err error) {
+		stored, err = secrets.Create(ctx, s, metav1.CreateOptions{})
+		if existed = apierrors.IsAlreadyExists(err); existed {
+			stored, err = secrets.Get(ctx, s.Name, metav1.GetOptions{})
+		}
+		return err
+	})
+	if err == nil && existed && (string(stored.Data["token-secret"]) != data["token-secret"] || string(stored.Data["auth-extra-groups"]) != data["auth-extra-groups"]) {
+		return nil, duplicateIDError(tok)
+	}
+	return stored, err
+}
+
+// retryTokenWrite repeats an idempotent step, which may fail during startup and elections.
+func retryTokenWrite(ctx context.Context, step func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, tokenWriteTimeout)
+	defer cancel()
+	for {
+		err := step(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("store the join token: %w", err)
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,96 @@
+// Package addresspool creates the AddressPool for `controld init --load-balancer-addresses`. The pool is an ordinary API
+// object, so every leader uses it and snapshots contain it.
+package addresspool
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/dynamic"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/pool"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+const (
+	name = "default"
+	// createTimeout is how long EnsureDefault waits for the leader of a new cluster to install the AddressPool CRD.
+	createTimeout = 2 * time.Minute
+)
+
+var resource = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "addresspools"}
+
+// EnsureDefault creates the AddressPool "default" unless it exists. It fails if the pool exists with other addresses.
+func EnsureDefault(ctx context.Context, client dynamic.Interface, addresses []string) (created bool, err error) {
+	desired := &unstructured.Unstructured{}
+	desired.SetGroupVersionKind(resource.GroupVersion().WithKind("AddressPool"))
+	desired.SetName(name)
+	if err := unstructured.SetNestedStringSlice(desired.Object, addresses, "spec", "addresses"); err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, createTimeout)
+	defer cancel()
+	for {
+		existing, err := client.Resource(resource).Get(ctx, name, metav1.GetOptions{})
+		if err == nil {
+			return false, checkAddresses(existing, addresses)
+		}
+		if apierrors.IsNotFound(err) {
+			_, err = client.Resource(resource).Create(ctx, desired, metav1.CreateOptions{})
+		}
+		if err == nil || apierrors.IsInvalid(err) {
+			return err == nil, err
+		}
+		select {
+		case <-ctx.Done():
+			return false, fmt.Errorf("create the AddressPool %s: %w: see `controld status`, then run this again", name, err)
+		case <-time.After(250 * time.Millisecond):
+		}
+	}
+}
+
+func checkAddresses(existing *unstructured.Unstructured, want []string) error {
+	have, _, err := unstructured.NestedStringSlice(existing.Object, "spec", "addresses")
+	if err != nil || slices.Equal(normalize(have), normalize(want)) {
+		return err
+	}
+	return fmt.Errorf("the AddressPool %[1]s already has the addresses %[2]s, not %[3]s: correct --load-balancer-addresses, or run `kubectl edit addresspool %[1]s`",
+		name, strings.Join(have, ","), strings.Join(want, ","))
+}
+
+// normalize removes differences of order and notation.
+func normalize(addresses []string) []string {
+	var ranges []string
+	for _, text := range addresses {
+		if parsed, err := pool.ParseRange(text); err == nil {
+			text = parsed.String()
+		}
+		ranges = append(ranges, text)
+	}
+	slices.Sort(ranges)
+	return ranges
+}
+
+// Feature serves the route with which `controld init` creates the default pool.
+func Feature(api feature.API) feature.Feature {
+	ensure := func(ctx context.Context, addresses []string) (bool, error) {
+		if err := api.AwaitReady(ctx); err != nil {
+			return false, err
+		}
+		client, err := api.Dynamic()
+		if err != nil {
+			return false, fmt.Errorf("make client: %w", err)
+		}
+		return EnsureDefault(ctx, client, addresses)
+	}
+	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(peer.DefaultAddressPoolRoute, ensure)}}
+}

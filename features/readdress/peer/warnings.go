@@ -1,0 +1,69 @@
+package peer
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/api/health"
+)
+
+// Warnings reports a pending address change, and the result of the last comparison of the peers' settings.
+func (s *State) Warnings() []health.Warning {
+	s.mu.Lock()
+	stored, warnings := s.stored, slices.Clone(s.comparison)
+	s.mu.Unlock()
+	name := s.identity.Name
+	if pending := (history{Moves: stored.pending()}).last(); pending.isCancellation() {
+		return append(warnings, health.Newf(health.ReaddressPlanned, name, "an address change was cancelled, and peer %s has not switched back yet: see `controld readdress`", name))
+	} else if pending.ID != "" {
+		return append(warnings, health.Newf(health.ReaddressPlanned, name, "the address change %.200s is planned, and peer %s has not switched yet: see `controld readdress`", pending, name))
+	}
+	if last := stored.lastApplied(); !last.isCancellation() && last.Peers[s.identity.ID].changes() {
+		previous := last.Peers[s.identity.ID].From
+		if own, err := s.hostAddresses(); err == nil && has(own, previous) && !has(own, s.identity.Address) {
+			warnings = append(warnings, health.Newf(health.ReaddressFailing, name, "the host of peer %s has its previous address %s again: to undo the address change, run `controld readdress --cancel`", name, previous))
+		}
+	}
+	return warnings
+}
+
+// compareSettings returns a warning for each setting on which the peers disagree, and for a virtual IP that a move has left
+// behind. A peer without loadBalancerAddresses leaves the pool alone, so it disagrees with no other.
+func compareSettings(peers []peerView) (warnings []health.Warning) {
+	compare := func(name string, valueOf func(*settings) string) {
+		var values, listed []string
+		for _, p := range peers {
+			if p.Settings != nil && valueOf(p.Settings) != "" {
+				values, listed = append(values, valueOf(p.Settings)), append(listed, p.Name+" has "+valueOf(p.Settings))
+			}
+		}
+		if len(slices.Compact(values)) > 1 {
+			warnings = append(warnings, health.Newf(health.PeerAddressesDiffer, "", "the peers disagree on %s: %s", name, strings.Join(listed, ", ")).WithSubject(name))
+		}
+	}
+	compare("the virtual IP", func(s *settings) string { return cmp.Or(s.VIP, "none") })
+	compare("loadBalancerAddresses", func(s *settings) string { return strings.Join(s.Pool, " ") })
+	if problem := vipProblem(peers); problem != "" {
+		warnings = append(warnings, health.New(health.ReaddressFailing, "", problem))
+	}
+	return warnings
+}
+
+// vipProblem says that no peer can announce the virtual IP after a move, or returns "".
+func vipProblem(peers []peerView) string {
+	vip := ""
+	for _, p := range peers {
+		if p.Settings != nil && p.Settings.VIPLink || p.Settings == nil && p.err == nil {
+			return ""
+		}
+		if p.err == nil && p.Serving && len(p.Applied) > 0 {
+			vip = p.Settings.VIP
+		}
+	}
+	if vip == "" {
+		return ""
+	}
+	return fmt.Sprintf("no peer that answers has a link in the network of the virtual IP %[1]s: if the peers have left that network, run `controld readdress %[1]s=NEW`", vip)
+}

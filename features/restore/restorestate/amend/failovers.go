@@ -1,0 +1,51 @@
+package amend
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
+	"github.com/tripod-cluster/tripod/features/restore/restorestate"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// reportFailoverRisk warns that a restore can undo a failover.
+func reportFailoverRisk(restored *store.Store, out io.Writer) {
+	if fencingpeer.EnabledIn(restored) {
+		_, _ = fmt.Fprint(out, "Fencing is enabled. A pod that has moved since the snapshot may start on its old node while its replacement\n"+
+			"still runs. If such a pod writes to NFS or a ReadWriteMany volume, scale it to zero before the restore.\n"+
+			"See \"Restore and recovery\" in the manual's page on fencing.\n")
+	}
+}
+
+// keepFailovers keeps a restore from moving StatefulSet pods back to nodes that were fenced after the snapshot.
+func keepFailovers(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
+	if !fencingpeer.EnabledIn(restored) && !fencingpeer.EnabledIn(replaced) {
+		return true
+	}
+	kept, rolledBack, err := restorestate.KeepMovedPods(ctx, restored, replaced, encryptionConfig)
+	if len(kept)+len(rolledBack) > 0 {
+		_, _ = fmt.Fprint(out, "Some StatefulSet pods have moved since the snapshot:\n", formatNameList("They stay on their current nodes", kept),
+			formatNameList("Warning: they move back, and may run twice until their current nodes have stopped them", rolledBack))
+	}
+	if err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked and may move back to their old nodes, such as %s\n", firstError(err))
+	}
+	return err == nil
+}
+
+// keepNodesDown keeps a restore from moving workloads back to nodes that are fenced or switched off.
+func keepNodesDown(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
+	down, err := restorestate.KeepNodesDown(ctx, restored, replaced, encryptionConfig)
+	if len(down.Fenced)+len(down.SwitchedOff) > 0 {
+		_, _ = fmt.Fprint(out, "Some nodes were down before the restore, and stay NotReady until they report again:\n",
+			formatNameList("These were fenced. Bring each host back, or power it off and run\n  `kubectl taint node NAME node.kubernetes.io/out-of-service=:NoExecute`", down.Fenced),
+			formatNameList("These were switched off. Start each host with `controld node power on NAME`", down.SwitchedOff),
+			formatNameList("These pods had already left them, and will be recreated on other nodes", down.OmittedPods))
+	}
+	if err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: pods may return to nodes that are down, because some objects could not be checked, such as %s\n", firstError(err))
+	}
+	return err == nil
+}

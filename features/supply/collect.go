@@ -1,0 +1,161 @@
+package supply
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tripod-cluster/tripod/features/supply/oci"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+// itemsMatchingName returns the items that match a name given by an operator: an image reference as written in a pod, or a package
+// name with optional version and architecture. NAME/SUITE matches in one suite only, and */SUITE matches that whole suite.
+func (c *Catalog) itemsMatchingName(name string) (found []Item) {
+	image, _ := oci.Name(name)
+	pkg, suite, hasSuite := strings.Cut(name, "/")
+	for _, i := range c.Items {
+		matches := i.Name == name || i.Name == image
+		if i.IsPackage() && (!hasSuite || i.EffectiveSuite() == suite) {
+			matches = i.Name == strings.TrimSuffix(pkg, ".deb") || strings.HasPrefix(i.Name, pkg+"_") || hasSuite && pkg == "*"
+		}
+		if matches {
+			found = append(found, i)
+		}
+	}
+	return found
+}
+
+// resolveItemNames returns the items that match the names given by an operator. It fails if a name matches nothing.
+func (c *Catalog) resolveItemNames(names []string) (all []Item, err error) {
+	for _, name := range names {
+		found := c.itemsMatchingName(name)
+		if len(found) == 0 {
+			return nil, fmt.Errorf("the supply has no %s: `controld supply` lists its contents", name)
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// Idle is the garbage collector's state for one item. It counts hours instead of storing a timestamp, because the clock
+// may jump.
+type Idle struct {
+	Serial int64 `json:"serial"`          // the item's Serial; adding the item again resets the counter
+	Used   bool  `json:"used,omitempty"`  // the item has been seen in use
+	Hours  int   `json:"hours,omitempty"` // consecutive idle hours
+}
+
+// advanceIdleCounters advances the idle counters by one hour, and returns the items to remove. An item is idle when nobody needs it
+// and a newer one supersedes it. It is removed after more than keep idle hours. Attachments and the children of an index
+// are removed with the last image that they belong to.
+func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep int) (next map[string]Idle, removed []string) {
+	g := newOwnershipGraph(c.Items)
+	needed := c.usersByNeededItem(g, needs)
+	retained := maps.Clone(needed)
+	for _, name := range slices.Concat(c.latestPackages(needed), c.latestImages(g)) {
+		retained[name] = "current"
+	}
+	g.propagateKeepReasons(retained)
+
+	next = map[string]Idle{}
+	expired := map[string]bool{}
+	for name, i := range c.Items {
+		idle := previous[name]
+		if idle.Serial != i.Serial {
+			idle = Idle{Serial: i.Serial}
+		}
+		switch {
+		case needed[name] != "":
+			idle.Used, idle.Hours = true, 0
+		case retained[name] != "":
+			continue
+		default:
+			idle.Hours++
+		}
+		next[name] = idle
+		if idle.Hours > keep && len(g.ownersByDependent[name]) == 0 {
+			expired[name] = true
+		}
+	}
+	g.cascadeRemoval(expired, retained)
+	maps.DeleteFunc(next, func(name string, _ Idle) bool { return expired[name] })
+	return next, slices.Sorted(maps.Keys(expired))
+}
+
+// Collect runs garbage collection every hour until ctx is canceled, removing items that have been idle for longer than
+// Keep. Only the leader runs it.
+func (k *Replicator) Collect(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Hour):
+		}
+		if err := k.collectGarbage(ctx); err != nil && ctx.Err() == nil {
+			k.Log.Warn("supply garbage collection failed; retrying in an hour", "err", err)
+		}
+	}
+}
+
+// idleCounters reads the counters. Those of a restored snapshot are dropped, because they miss every use since the snapshot
+// was taken. unrecorded reports that the store does not name this cluster as the one that counted.
+func (k *Replicator) idleCounters() (idle map[string]Idle, version records.Version, unrecorded bool, err error) {
+	var counted uint64
+	if _, err := k.Records.Get(idleCountersClusterIDKey, &counted); err != nil {
+		return nil, version, false, err
+	}
+	version, err = k.Records.Get(idleCountersKey, &idle)
+	unrecorded = k.ClusterID != nil && counted != k.ClusterID()
+	if unrecorded && counted != 0 {
+		idle = nil
+	}
+	return idle, version, unrecorded, err
+}
+
+func (k *Replicator) collectGarbage(ctx context.Context) error {
+	if err := k.catchUp(ctx, storeTimeout); err != nil {
+		return fmt.Errorf("read the supply's catalog: %w", err)
+	}
+	catalog, err := k.Catalog()
+	if err != nil || len(catalog.Items) == 0 || k.Keep == 0 {
+		return err
+	}
+	needs := k.taggedArtifacts(catalog)
+	inUse, err := k.Needs(ctx)
+	if err != nil {
+		return err
+	}
+	maps.Copy(needs, inUse)
+	var next map[string]Idle
+	previous, version, unrecorded, err := k.idleCounters()
+	if err != nil {
+		return err
+	}
+	var removed []string
+	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
+		changes := map[string]*Item{}
+		next, removed = advanceIdleCounters(c, previous, needs, int(k.Keep/time.Hour))
+		for _, name := range removed {
+			changes[name] = nil
+		}
+		return changes, nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, name := range removed {
+		k.Log.Info("removed an item from the supply because it was unused for longer than supplyKeep", "item", name)
+	}
+	if maps.Equal(previous, next) && !unrecorded {
+		return nil
+	}
+	values := map[string]any{idleCountersKey: next}
+	if unrecorded {
+		values[idleCountersClusterIDKey] = k.ClusterID()
+	}
+	return k.Records.Write(ctx, values, version)
+}

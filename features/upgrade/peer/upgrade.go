@@ -1,0 +1,99 @@
+package peer
+
+import (
+	"context"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/features/backup/peer/snapshots"
+	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
+	"github.com/tripod-cluster/tripod/features/supply"
+	"github.com/tripod-cluster/tripod/features/upgrade"
+	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// UpgradeDependencies are the other features that an upgrade uses.
+type UpgradeDependencies struct {
+	Snapshots *snapshots.Manager
+	Predictor *whatifpeer.Predictor
+	Fencing   *fencingpeer.Manager
+	Ceph      upgrade.Ceph
+}
+
+func (s *Server) newCoordinator(d UpgradeDependencies) *upgrade.Coordinator {
+	return &upgrade.Coordinator{
+		Records: s.Records, Supply: s.Supply, Cluster: upgradeClusterAdapter{Peer: s.Peer, snapshots: d.Snapshots},
+		Drains: d.Predictor.Local, Fencing: d.Fencing, Ceph: d.Ceph, Operations: s.Operations, PKI: s.PKI, ConfigFile: peer.DefaultConfigPath, Log: s.Log,
+	}
+}
+
+// UpgradeFeature serves `controld upgrade`, advances the plan on the leader, and gives each host its task.
+func (s *Server) UpgradeFeature() feature.Feature {
+	return feature.Feature{
+		Tasks: []feature.Task{
+			{Name: "desired state", Run: s.SyncDesiredStates, Scope: feature.NotInDrill},
+			{Name: "upkeep", Run: s.RelayToLocalAgent, Scope: feature.HostService},
+		},
+		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("upgrade", s.Operations.UnlessSuspended(operation.Upgrade, s.Upgrades.Lead))},
+		Routes:      s.upgradeRoutes(),
+		Operations:  feature.Operations{operation.Upgrade: s.Upgrades.Unfinished},
+	}
+}
+
+func (s *Server) upgradeRoutes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(upgrade.ProgressRoute, func(ctx context.Context, q upgrade.ProgressQuery) (upgrade.CompactProgress, error) {
+			progress, err := s.Upgrades.CurrentProgress(ctx, q.ID)
+			return upgrade.CompactProgress(progress), err
+		}),
+		hostapi.Handle(upgrade.BeginRoute, func(ctx context.Context, q upgrade.Request) (upgrade.CompactProgress, error) {
+			if s.Identity.Alone {
+				return upgrade.CompactProgress{}, peer.ErrDrill
+			}
+			plan, err := s.Upgrades.Begin(ctx, q)
+			return upgrade.CompactProgress{Plan: plan}, err
+		}),
+		hostapi.Handle(upgrade.CommandRoute, func(ctx context.Context, q upgrade.CommandRequest) (upgrade.CompactProgress, error) {
+			plan, err := s.Upgrades.Command(ctx, q.Command, q.Skip)
+			return upgrade.CompactProgress{Plan: plan}, err
+		}),
+	}
+}
+
+// SyncDesiredStates recomputes the hosts' desired state after each change until ctx is cancelled. Members and CAs change rarely,
+// and are polled once a minute.
+func (s *Server) SyncDesiredStates(ctx context.Context) error {
+	if s.Readiness.AwaitStore(ctx) != nil {
+		return nil
+	}
+	plans, items, peers := s.Records.Changes(ctx, upgrade.Dir), s.Records.Changes(ctx, supply.Dir), s.Records.Changes(ctx, "/tripod/peers/")
+	for {
+		if err := s.desired.refreshDesiredState(); err != nil {
+			s.Log.Warn("cannot publish supply and upgrade changes to hosts", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-plans:
+		case <-items:
+		case <-peers:
+		case <-time.After(time.Minute):
+		}
+	}
+}
+
+// RelayToLocalAgent passes the desired state to the upgrade agent on this peer's own host, and stores its reports, until ctx
+// is cancelled.
+func (s *Server) RelayToLocalAgent(ctx context.Context) error {
+	h := upgrade.Host{Role: upgrade.Peer, Name: s.Identity.Name}
+	upkeep.TaskRelay{Place: upkeep.Place{Daemon: "controld"}, Log: s.Log,
+		Next: func(ctx context.Context, after string) (upkeep.DesiredState, error) {
+			return s.desired.waitForConfirmedChange(ctx, h, after)
+		},
+		Tell: func(ctx context.Context, r upkeep.Report) error { return s.Upgrades.StoreReport(ctx, h, r) }}.Run(ctx)
+	return nil
+}

@@ -1,0 +1,32 @@
+package plane
+
+import (
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+)
+
+var kubectl = program{name: "kubectl", pkg: "github.com/tripod-cluster/tripod/cmd/kubectl"}
+
+var buildKubectl = sync.OnceValue(kubectl.build)
+
+// Kubectl runs kubectl as an administrator, and fails the test if the command fails.
+func (p *Plane) Kubectl(t testing.TB, args ...string) {
+	t.Helper()
+	must(t, buildKubectl())
+	flags := []string{"--kubeconfig", p.Kubeconfig(), "--cache-dir", filepath.Join(p.hosts[0].dir, "kubectl-cache")}
+	if out, err := exec.CommandContext(t.Context(), kubectl.path(), append(flags, args...)...).CombinedOutput(); err != nil {
+		t.Fatalf("kubectl %v: %v\n%s", args, err, out[max(0, len(out)-2000):])
+	}
+}
+
+// Status returns what `controld status` shows on the first host.
+func (p *Plane) Status(t testing.TB) peer.Status {
+	t.Helper()
+	status, err := p.adminSocket().Status(t.Context())
+	must(t, err)
+	return status
+}

@@ -1,3 +1,0 @@
-// Package sitemove tests `controld readdress` on a fleet of three peers and a worker that runs PostgreSQL. Run it with
-// `make site-move-test`.
-package sitemove

@@ -1,0 +1,73 @@
+//go:build cluster
+
+package examples
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/client-go/util/cert"
+
+	"github.com/tripod-cluster/tripod/test/harness/cluster"
+)
+
+// ingressManifest has no ingressClassName, so the default IngressClass applies.
+const ingressManifest = `
+apiVersion: v1
+kind: Secret
+metadata: {name: hello-tls}
+type: kubernetes.io/tls
+stringData: {tls.crt: %q, tls.key: %q}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: hello}
+spec:
+  tls:
+  - {hosts: [hello.example], secretName: hello-tls}
+  rules:
+  - host: hello.example
+    http:
+      paths:
+      - {path: /, pathType: Prefix, backend: {service: {name: hello, port: {name: http}}}}
+`
+
+func (s exampleCluster) checkIngressResponds(t *testing.T) {
+	chain, key, err := cert.GenerateSelfSignedCertKey("hello.example", nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.apply(t, "default", "ingress/hello secret/hello-tls", fmt.Sprintf(ingressManifest, chain, key))
+	trusted := x509.NewCertPool()
+	trusted.AppendCertsFromPEM(chain)
+	cluster.Eventually(t, time.Minute, "the page, at the address that the Ingress shows", func() error {
+		address, err := s.TryKubectl("-n", "default", "get", "ingress", "hello", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
+		if err != nil || address == "" {
+			return fmt.Errorf("it shows no address: %v", err)
+		}
+		client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
+			TLSClientConfig: &tls.Config{RootCAs: trusted}, DisableKeepAlives: true,
+			DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return s.Fleet.Dial(ctx, network, net.JoinHostPort(address, "443"))
+			},
+		}}
+		answer, err := client.Get("https://hello.example/")
+		if err != nil {
+			return err
+		}
+		defer answer.Body.Close()
+		page, err := io.ReadAll(answer.Body)
+		if !strings.Contains(string(page), "Tripod serves this page") {
+			return fmt.Errorf("%s answers %s: %q", address, answer.Status, page)
+		}
+		return err
+	})
+}
