@@ -121,7 +121,7 @@ func TestAdd_MovedTagKeepsImageInUse(t *testing.T) {
 	}
 	pending := []byte("blob of a push in progress")
 	Must(t, p.Shelf.Put(digest.FromBytes(pending), bytes.NewReader(pending)))
-	supply.Sweep(t.Context(), p.Keeper, func() {
+	supply.Sweep(t.Context(), p.Replicator, func() {
 		_, err := p.Remove(t.Context(), "a")
 		Must(t, err)
 	})

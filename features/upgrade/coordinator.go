@@ -79,10 +79,6 @@ type Coordinator struct {
 	CheckSpace func() error
 	// Operations, if it is set, coordinates upgrades with the cluster's other operations.
 	Operations *operations.Registry
-	// SitePower, if it is set, lets Progress say that a power-off of the site holds the upgrade.
-	//
-	// Deprecated: Operations reports a power-off.
-	SitePower SitePower
 
 	snapshots snapshotTaker
 }
@@ -128,7 +124,7 @@ func (k *Coordinator) Progress(id string) (p Progress, err error) {
 	if err == nil && p.Runs() {
 		_, err = k.Records.Get(waitReasonsKey, &p.Waits)
 		// The stored reasons are from before the pause.
-		if k.Operations.Suspended(context.Background(), operation.Upgrade) || k.SitePower != nil && k.SitePower.Paused() {
+		if k.Operations.Suspended(context.Background(), operation.Upgrade) {
 			p.Waits = []string{sitePowerWait}
 		}
 	}

@@ -20,6 +20,8 @@ import (
 	"k8s.io/client-go/rest"
 	restfake "k8s.io/client-go/rest/fake"
 
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -233,14 +235,16 @@ func TestProgress_WithoutAQuorum(t *testing.T) {
 	}
 }
 
-type fakeSitePower bool
-
-func (p fakeSitePower) Paused() bool { return bool(p) }
-
 func TestProgress_NamesThePauseForAPowerOff(t *testing.T) {
 	k := newFakeClusterWithDatabase(t, Plan{Stage: Install}).coordinator
 	for _, paused := range []bool{true, false} {
-		k.SitePower = fakeSitePower(paused)
+		var powerOff []operation.Status
+		if paused {
+			powerOff = []operation.Status{{Kind: operation.Poweroff, State: operation.Running}}
+		}
+		k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{
+			operation.Poweroff: func(context.Context) ([]operation.Status, error) { return powerOff, nil },
+		}}
 		if p, err := k.Progress(""); err != nil || slices.Contains(p.Waits, sitePowerWait) != paused {
 			t.Errorf("got the reasons %q and error %v, want the power-off among them: %t", p.Waits, err, paused)
 		}

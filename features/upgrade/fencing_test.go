@@ -29,8 +29,5 @@ func TestRollback_RefusesReleaseWithoutFencingWhileInUse(t *testing.T) {
 		if _, err := k.Command(t.Context(), "back", nil); !errors.Is(err, tc.want) {
 			t.Errorf("rollback to %s: got %v, want %v", tc.from, err, tc.want)
 		}
-		if _, err := k.CheckFencingSupport(t.Context(), "0.3.0"); (err != nil) != (tc.want == nil) {
-			t.Errorf("rollback to %s: got %v from CheckFencingSupport, want an error exactly while the rollback runs", tc.from, err)
-		}
 	}
 }

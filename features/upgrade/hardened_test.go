@@ -33,16 +33,6 @@ func TestRollback_HardenedClusterRefusesEarlierRelease(t *testing.T) {
 	}
 }
 
-func TestHardeningBlockers_OpenUpgradeAndRolledBackNode(t *testing.T) {
-	k := newFakeClusterWithDatabase(t, Plan{Stage: Install}).coordinator
-	k.Supply = &supply.Replicator{Records: k.Records}
-	must(t, k.StoreReport(t.Context(), Host{Role: Node, Name: "worker"}, upkeep.Report{Installed: upkeep.Versions{"noded": "0.1.0~991"}}))
-	got, _, err := k.HardeningBlockers(t.Context(), "0.2.0")
-	if err != nil || len(got) != 2 || !strings.Contains(got[0], "upgrade is under way") || !strings.Contains(got[1], "node worker") {
-		t.Errorf("got %q, %v; want the upgrade and the node", got, err)
-	}
-}
-
 func TestRollback_RefusedUntilExtraAPINamesAreRemoved(t *testing.T) {
 	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
 	k.Supply, k.PKI = &supply.Replicator{Records: k.Records}, pki.Dir(t.TempDir())

@@ -27,7 +27,7 @@ func Dirs() []string { return []string{"/etc/cdi", "/var/run/cdi"} }
 
 // ContainerEdits holds a container's mounts, devices and other additions, including those of its CDI devices.
 type ContainerEdits struct {
-	parts.Gets //nolint:staticcheck // Embedding the alias of parts.ContainerEdits keeps the released field name.
+	parts.ContainerEdits
 
 	// Without lists the mount options that were dropped because CRI cannot express them. They are only restrictions, so
 	// the devices still work.
@@ -40,7 +40,7 @@ type ContainerEdits struct {
 // Apply resolves the CDI devices of a container into a form that the runtime supports. The caller must call Finish on
 // the result. Apply does no I/O for a container without CDI devices.
 func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.ContainerEdits) (ContainerEdits, error) {
-	g := ContainerEdits{Gets: mergeDeviceNames(in)}
+	g := ContainerEdits{ContainerEdits: mergeDeviceNames(in)}
 	if len(g.CDI) == 0 {
 		return g, nil
 	}

@@ -64,7 +64,7 @@ func TestRevocationWarnings_NamePeersThatStillTrustTheKey(t *testing.T) {
 
 func TestRevokedKey_IsRefusedByPeerThatNeverRevokedIt(t *testing.T) {
 	peers := st.Peers(t, 2, 1<<30)
-	first, later := newVerifyingPeerOf(t, peers[0].Keeper, true), newVerifyingPeerOf(t, peers[1].Keeper, true)
+	first, later := newVerifyingPeerOf(t, peers[0].Replicator, true), newVerifyingPeerOf(t, peers[1].Replicator, true)
 	key, err := first.keys.Revoke("site")
 	st.Must(t, err)
 	st.Must(t, first.client.StoreRevocations(t.Context()))
@@ -97,9 +97,9 @@ func TestRevokedKey_IsRefusedByPeerThatNeverRevokedIt(t *testing.T) {
 
 func TestRun_StoresExistingRevocations(t *testing.T) {
 	peers := st.Peers(t, 2, 1<<30)
-	key, err := newVerifyingPeerOf(t, peers[0].Keeper, true).keys.Revoke("site")
+	key, err := newVerifyingPeerOf(t, peers[0].Replicator, true).keys.Revoke("site")
 	st.Must(t, err)
-	newVerifyingPeerOf(t, peers[1].Keeper, true)
+	newVerifyingPeerOf(t, peers[1].Replicator, true)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- peers[0].Run(ctx) }()

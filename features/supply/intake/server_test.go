@@ -26,7 +26,7 @@ type verifyingPeer struct {
 }
 
 func newVerifyingPeer(t *testing.T, hardened bool) verifyingPeer {
-	return newVerifyingPeerOf(t, st.Peers(t, 1, 1<<30)[0].Keeper, hardened)
+	return newVerifyingPeerOf(t, st.Peers(t, 1, 1<<30)[0].Replicator, hardened)
 }
 
 func newVerifyingPeerOf(t *testing.T, replicator *supply.Replicator, hardened bool) verifyingPeer {

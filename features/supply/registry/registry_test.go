@@ -20,7 +20,7 @@ import (
 )
 
 func startRegistry(t *testing.T, p *Peer) string {
-	s := httptest.NewServer(&Server{Keeper: p.Keeper, Port: 6443, Log: slog.New(slog.DiscardHandler), User: func(*http.Request) string { return "" },
+	s := httptest.NewServer(&Server{Keeper: p.Replicator, Port: 6443, Log: slog.New(slog.DiscardHandler), User: func(*http.Request) string { return "" },
 		Relay: func(r *http.Request) string { return r.Header.Get("Relay") }})
 	t.Cleanup(s.Close)
 	return s.URL

@@ -22,7 +22,7 @@ func TestApplicationPackages_AreForPeersOnly(t *testing.T) {
 			Control: apt.Paragraph("Package: " + name + "\nVersion: 1\nArchitecture: all\n" + field)}))
 	}
 	for _, forPeer := range []bool{false, true} {
-		server := http.StripPrefix("/", Server{Keeper: p.Keeper, Applications: forPeer, Key: func() (apt.Key, error) { return apt.NewKey("test", nil) }})
+		server := http.StripPrefix("/", Server{Keeper: p.Replicator, Applications: forPeer, Key: func() (apt.Key, error) { return apt.NewKey("test", nil) }})
 		get := func(path string) *httptest.ResponseRecorder {
 			w := httptest.NewRecorder()
 			server.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))

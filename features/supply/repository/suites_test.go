@@ -42,7 +42,7 @@ func mixedSupply(t *testing.T) *st.Peer {
 func request(t *testing.T, p *st.Peer, path, aptVersion string) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
 	r.Header.Set("User-Agent", "Debian APT-HTTP/1.3 ("+aptVersion+") non-interactive")
-	http.StripPrefix("/", Server{Keeper: p.Keeper, Applications: true}).ServeHTTP(w, r)
+	http.StripPrefix("/", Server{Keeper: p.Replicator, Applications: true}).ServeHTTP(w, r)
 	return w
 }
 

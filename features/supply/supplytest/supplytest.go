@@ -38,7 +38,7 @@ func Must(t testing.TB, err error) {
 
 // Peer is a Replicator with its own blob directory and HTTP server.
 type Peer struct {
-	*supply.Keeper //nolint:staticcheck // Embedding the alias of Replicator keeps the released field name.
+	*supply.Replicator
 
 	Client supply.Client
 	Dir    string
@@ -55,7 +55,7 @@ func Peers(t testing.TB, n int, limit int64) []*Peer {
 		p := &Peer{Dir: t.TempDir()}
 		blobStore, err := supply.OpenBlobStore(p.Dir, limit)
 		Must(t, err)
-		p.Keeper = &supply.Replicator{Name: fmt.Sprint("p", i), Shelf: blobStore, Records: shared, Log: slog.New(slog.DiscardHandler),
+		p.Replicator = &supply.Replicator{Name: fmt.Sprint("p", i), Shelf: blobStore, Records: shared, Log: slog.New(slog.DiscardHandler),
 			Needs: func(context.Context) (supply.Needs, error) { return nil, nil },
 			Others: func() (others []supply.Peer, voter bool) {
 				for _, o := range all {

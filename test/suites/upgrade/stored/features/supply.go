@@ -18,9 +18,9 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-func openSupply(dir string, s *store.Store) (*supply.Keeper, error) { //nolint:staticcheck // Released trees have only this name.
-	shelf, err := supply.OpenShelf(filepath.Join(dir, "blobs"), 1<<20)                                                //nolint:staticcheck // Released trees have only this name.
-	return &supply.Keeper{Name: "first", Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, //nolint:staticcheck // Released trees have only this name.
+func openSupply(dir string, s *store.Store) (*supply.Replicator, error) {
+	shelf, err := supply.OpenBlobStore(filepath.Join(dir, "blobs"), 1<<20)                                               
+	return &supply.Replicator{Name: "first", Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)},
 		Log: slog.New(slog.DiscardHandler), Others: func() ([]supply.Peer, bool) { return nil, true }}, err
 }
 

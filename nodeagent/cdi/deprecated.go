@@ -1,6 +1,0 @@
-package cdi
-
-// Gets is the former name of ContainerEdits.
-//
-// Deprecated: Use [ContainerEdits].
-type Gets = ContainerEdits
