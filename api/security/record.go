@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Format is the newest format of Record that this release reads, and the one that it writes. See docs/store.md.
+// Format is the newest format of Record that this release reads, and the one that it writes. See docs/develop/stored-formats.md.
 const Format = 1
 
 // Record is the form of the settings in the store, in a daemon's file, and at Path.

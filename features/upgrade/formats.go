@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
-// A packageFormat is a stored format whose number the controld package declares in a control field; see docs/store.md.
+// A packageFormat is a stored format whose number the controld package declares in a control field; see docs/develop/stored-formats.md.
 type packageFormat struct {
 	name, controlField string
 	current            int    // the number that this version declares

@@ -16,10 +16,10 @@ import (
 )
 
 func TestKeyRules_CoverEveryStoredKey(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/store.md")
+	page, err := os.ReadFile("../../../docs/develop/stored-formats.md")
 	keys := regexp.MustCompile("`(/tripod/[^`]+)`").FindAllStringSubmatch(string(page), -1)
 	if err != nil || len(keys) == 0 {
-		t.Fatalf("got no keys from docs/store.md: %v", err)
+		t.Fatalf("got no keys from docs/develop/stored-formats.md: %v", err)
 	}
 	for _, match := range keys {
 		if !slices.ContainsFunc(keyRules, func(r keyRule) bool {

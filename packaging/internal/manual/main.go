@@ -10,8 +10,6 @@
 // OUT/html holds the same manual as static HTML. That directory is self-contained, and a browser
 // opens it from the file system without a network. The output depends only on the content of the
 // source files.
-//
-// Each released page that has moved gets a forwarding page at its old path, from moved-pages.txt.
 package main
 
 import (
@@ -36,7 +34,7 @@ func main() {
 }
 
 func run(source, out string) error {
-	files, err := build(os.DirFS(source), movedPages)
+	files, err := build(os.DirFS(source))
 	if err != nil {
 		return err
 	}
@@ -56,9 +54,8 @@ func run(source, out string) error {
 	return nil
 }
 
-// build returns the content of every file to install, by its path in the output directory. The table moved has the
-// format of moved-pages.txt.
-func build(source fs.FS, moved string) (map[string][]byte, error) {
+// build returns the content of every file to install, by its path in the output directory.
+func build(source fs.FS) (map[string][]byte, error) {
 	m, err := loadManual(source)
 	if err != nil {
 		return nil, err
@@ -67,11 +64,7 @@ func build(source fs.FS, moved string) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := forwardingPages(m, moved)
-	if err != nil {
-		return nil, err
-	}
-	maps.Copy(files, m.files)
+	files := maps.Clone(m.files)
 	for name, content := range site {
 		files[path.Join("html", name)] = content
 	}

@@ -29,7 +29,7 @@ func sourceTree(page string) fstest.MapFS {
 
 func mustBuild(t *testing.T, page string) map[string][]byte {
 	t.Helper()
-	files, err := build(sourceTree(page), "")
+	files, err := build(sourceTree(page))
 	if err != nil {
 		t.Fatalf("got %v, want no error", err)
 	}
@@ -97,7 +97,7 @@ func TestBuild_RefusesLinksThatFailOnAHost(t *testing.T) {
 		"[x](../store)":                   "link to a file in it",
 		"![x](https://example.org/a.png)": "needs a network",
 	} {
-		if _, err := build(sourceTree(markdown), ""); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := build(sourceTree(markdown)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", markdown, err, want)
 		}
 	}
@@ -107,7 +107,7 @@ func TestBuild_IsReproducible(t *testing.T) {
 	var results [2]map[string][]byte
 	for i := range results {
 		var err error
-		if results[i], err = build(os.DirFS("../../.."), movedPages); err != nil {
+		if results[i], err = build(os.DirFS("../../..")); err != nil {
 			t.Fatal(err)
 		}
 	}

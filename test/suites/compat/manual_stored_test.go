@@ -17,7 +17,7 @@ func TestManual_ListsAddedStoredFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/store.md")
+	page, err := os.ReadFile("../../../docs/develop/stored-formats.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestManual_ListsAddedStoredFields(t *testing.T) {
 		if !slices.ContainsFunc(strings.Split(string(page), "\n"), func(line string) bool {
 			return strings.Contains(line, f.section) && (f.text == "" || field.MatchString(line))
 		}) {
-			t.Errorf("%s has the new field `%s`: add it to \"Added fields\" in docs/store.md", f.section, f.text)
+			t.Errorf("%s has the new field `%s`: add it to \"Added fields\" in docs/develop/stored-formats.md", f.section, f.text)
 		}
 	}
 }

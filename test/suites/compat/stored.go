@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// storedTypes maps the name of each JSON format in docs/store.md to the package and the type that decode it. It omits
+// storedTypes maps the name of each JSON format in docs/develop/stored-formats.md to the package and the type that decode it. It omits
 // plain values, lists and maps, which have no fields.
 var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/admin/series":         {"api/auth/admincredential", "Series"},

@@ -17,7 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/harness/testrelease"
 )
 
-const storePage = "docs/store.md"
+const storePage = "docs/develop/stored-formats.md"
 
 var (
 	dataFileName     = regexp.MustCompile(`^[\w/.-]*\w\.(json|jsonl|age|bin|db|mark)$`)
@@ -70,7 +70,7 @@ func TestStoredFormats_ReleasedNamesAreListed(t *testing.T) {
 }
 
 func TestCheckStoredNames_FindsUnlistedNames(t *testing.T) {
-	const page = "\n## Stored formats\n| `/tripod/a/b`, `/tripod/c/ID`, a.json, dir/NAME.json | 1 | b.json |\n| c.json | Unnumbered |\n"
+	const page = "# Stored formats\n| `/tripod/a/b`, `/tripod/c/ID`, a.json, dir/NAME.json | 1 | b.json |\n| c.json | Unnumbered |\n"
 	for declaration, want := range map[string]int{
 		`const prefix = "/tripod/a/"; const key = prefix + "b"`:     0,
 		`const prefix = "/tripod/a/"; const key = prefix + "other"`: 1,
@@ -90,7 +90,7 @@ func TestCheckStoredNames_FindsUnlistedNames(t *testing.T) {
 type formatList []string
 
 func listedFormats(page string) (list formatList) {
-	_, section, _ := strings.Cut(page, "\n## Stored formats\n")
+	_, section, _ := strings.Cut(page, "# Stored formats\n")
 	for _, row := range regexp.MustCompile(`(?m)^\|([^|]*)\| \d+[ ,]`).FindAllStringSubmatch(section, -1) {
 		// Prose does not count: a name is in backticks, or has a dot or a slash inside.
 		for _, word := range regexp.MustCompile("`[^` ]+`|[\\w/-]*[./][\\w./-]*\\w").FindAllString(row[1], -1) {
