@@ -102,10 +102,8 @@ type Config struct {
 	KeptForBackup diskprovisioner.KeptForBackup
 	// LoadBalancer is what the cluster's configuration says of the addresses of Services.
 	LoadBalancer loadbalancer.Config
-	// Power enables the controllers of Machines.
-	Power PowerConfig
-	// Autoscaler enables the autoscaler, together with Power.
-	Autoscaler AutoscalerConfig
+	// Features are the controllers that features add.
+	Features []FeatureController
 	// Paused reports whether evictions, autoscaling and the removal of Nodes must wait. It may be nil.
 	Paused func() bool
 	// QuotaUsage evaluates what objects use of resource quotas; without it quotas
@@ -167,10 +165,10 @@ func New(cfg Config) (*Manager, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, fmt.Errorf("controllers: %w", err)
 	}
-	if err := CheckNames(slices.Collect(maps.Keys(cfg.Workers))); err != nil {
+	if err := CheckNames(slices.Collect(maps.Keys(cfg.Workers)), cfg.Features...); err != nil {
 		return nil, fmt.Errorf("controllers: workers: %w", err)
 	}
-	if err := CheckNames(cfg.Disabled); err != nil {
+	if err := CheckNames(cfg.Disabled, cfg.Features...); err != nil {
 		return nil, fmt.Errorf("controllers: disabled: %w", err)
 	}
 	m := &Manager{cfg: cfg, elapsed: elapsed.New(cfg.Clock), sinks: eventSinks{}}
@@ -184,7 +182,7 @@ func New(cfg Config) (*Manager, error) {
 	for _, name := range cfg.Disabled {
 		disabled[name] = true
 	}
-	for _, r := range registrations {
+	for _, r := range slices.Concat(registrations, featureRegistrations(cfg.Features)) {
 		if disabled[r.name] {
 			continue
 		}
@@ -212,9 +210,9 @@ func New(cfg Config) (*Manager, error) {
 
 // CheckNames returns an error that names the first of names that is no
 // controller, and the controllers that there are.
-func CheckNames(names []string) error {
+func CheckNames(names []string, features ...FeatureController) error {
 	var known []string
-	for _, r := range registrations {
+	for _, r := range slices.Concat(registrations, featureRegistrations(features)) {
 		known = append(known, r.name)
 	}
 	slices.Sort(known)

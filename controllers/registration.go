@@ -48,8 +48,6 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/validatingadmissionpolicystatus"
 	"github.com/tripod-cluster/tripod/controllers/volumeattributesclassprotection"
 	"github.com/tripod-cluster/tripod/controllers/volumeexpansion"
-	"github.com/tripod-cluster/tripod/features/power/controllers/cloudnode"
-	"github.com/tripod-cluster/tripod/features/power/controllers/machinepower"
 )
 
 // registration is one controller in the list.
@@ -161,19 +159,6 @@ var registrations = []registration{
 		},
 	},
 	{name: "podcertificaterequest", component: "podcertificaterequest-cleaner", build: plain(podcertificaterequest.New)},
-	{
-		name: "machinepower", component: "machine-power-controller", needs: (*Config).hasPowerControl,
-		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return machinepower.New(d, q, c.powerHosts(d))
-		},
-	},
-	{
-		name: "cloudnode", component: "cloud-node-controller", needs: (*Config).hasPowerControl,
-		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return cloudnode.New(d, q, c.powerHosts(d))
-		},
-	},
-	{name: "autoscaler", component: "cluster-autoscaler", needs: (*Config).hasAutoscaler, build: newAutoscaler},
 	{name: "nodettl", component: "ttl-controller", build: plain(nodettl.New)},
 	{
 		name: "nodelifecycle", component: "node-controller",

@@ -55,7 +55,7 @@ var upstream = map[string]string{
 }
 
 // own has no like in the controller manager's defaults.
-var own = []string{"autoscaler", "cloudnode", "clusternetworkpolicy", "diskprovisioner", "kubedns", "loadbalancer", "machinepower", "tokencleaner"}
+var own = []string{"clusternetworkpolicy", "diskprovisioner", "kubedns", "loadbalancer", "tokencleaner"}
 
 func TestEveryControllerHasARoom(t *testing.T) {
 	var rooms []string

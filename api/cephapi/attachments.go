@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -36,11 +35,6 @@ type Access struct {
 	Path     string           `json:"path"`
 	// FileSystem is the name of the CephFS file system of a shared volume.
 	FileSystem string `json:"fileSystem,omitempty"`
-}
-
-// Client returns the attachment's own client.
-func (a Access) Client() ceph.Client {
-	return ceph.Client{Monitors: a.Monitors, User: a.User, Key: ceph.Key(a.Key)}
 }
 
 // Attachment is an attachment of the calling node.

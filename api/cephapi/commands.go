@@ -3,7 +3,6 @@ package cephapi
 import (
 	"net/netip"
 
-	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -70,11 +69,24 @@ type Status struct {
 	BlockPool  string           `json:"blockPool,omitempty"`
 	FileSystem string           `json:"fileSystem,omitempty"`
 	// Health is Ceph's own summary, such as HEALTH_OK. It is empty unless a majority of the monitors answers.
-	Health    string      `json:"health,omitempty"`
-	Bytes     int64       `json:"bytes"`
-	UsedBytes int64       `json:"usedBytes"`
-	Disks     []ceph.Disk `json:"disks"`
-	Warnings  []string    `json:"warnings"`
+	Health    string   `json:"health,omitempty"`
+	Bytes     int64    `json:"bytes"`
+	UsedBytes int64    `json:"usedBytes"`
+	Disks     []Disk   `json:"disks"`
+	Warnings  []string `json:"warnings"`
 	// DisksWarning is the one of the warnings that says why Disks is incomplete or not verified.
 	DisksWarning string `json:"disksWarning,omitempty"`
+}
+
+// Disk is an OSD. Up means that its daemon runs, and In that Ceph places data on it.
+type Disk struct {
+	ID        int    `json:"id"`
+	Host      string `json:"host"`
+	Device    string `json:"device,omitempty"`
+	Up        bool   `json:"up"`
+	In        bool   `json:"in"`
+	Bytes     int64  `json:"bytes"`
+	UsedBytes int64  `json:"usedBytes"`
+	// PlacementGroups is the number of placement groups of which it has a copy.
+	PlacementGroups int `json:"placementGroups"`
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/sitedns"
-	"github.com/tripod-cluster/tripod/features/timesync"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/timeapi"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -17,7 +17,7 @@ type Settings struct {
 	Security *security.Record   `json:"security,omitempty"`
 	Trust    *pki.Trust         `json:"trust,omitempty"`
 	Networks *networks.Networks `json:"networks,omitempty"`
-	Time     *timesync.Settings `json:"time,omitempty"`
+	Time     *timeapi.Settings  `json:"time,omitempty"`
 	Supply   *Supply            `json:"supply,omitempty"`
 	DNS      *sitedns.Settings  `json:"dns,omitempty"`
 }
@@ -27,7 +27,7 @@ type Supply struct {
 	// Images is true if the registry has any images.
 	Images bool `json:"images,omitempty"`
 	// Apt is nil while the repository has no package.
-	Apt *upkeep.Apt `json:"apt,omitempty"`
+	Apt *upkeepapi.Apt `json:"apt,omitempty"`
 }
 
 // merge returns s with the known fields of newer.

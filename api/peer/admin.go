@@ -13,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
-	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
@@ -62,7 +62,7 @@ type Status struct {
 	// Backup describes the backup sets. It is nil if no destination is configured.
 	Backup *sitebackup.Status `json:"backup,omitempty"`
 	// Snapshots is how those are that this peer takes, a place each.
-	Snapshots []snapshot.PlaceStatus `json:"snapshots,omitempty"`
+	Snapshots []snapshotapi.PlaceStatus `json:"snapshots,omitempty"`
 	// Space is how much of its limit the store takes.
 	Space *SpaceStatus `json:"space,omitempty"`
 	// Supply is what this peer has of it.
@@ -263,14 +263,14 @@ func (a *Admin) RemovePeer(ctx context.Context, nameOrID string) error {
 
 // SaveSnapshot takes a snapshot of the store in the configured directory. It fails if the peer cannot catch up
 // with the cluster.
-func (a *Admin) SaveSnapshot(ctx context.Context) (snapshot.File, error) {
+func (a *Admin) SaveSnapshot(ctx context.Context) (snapshotapi.File, error) {
 	saved, err := hostapi.Call(ctx, a, SaveSnapshotRoute, SnapshotQuery{})
 	return saved.File, err
 }
 
 // SavedSnapshot is the answer to POST /v1/snapshots.
 type SavedSnapshot struct {
-	snapshot.File
+	snapshotapi.File
 	// Stale is set if the peer had no quorum, so that the snapshot may lack acknowledged writes.
 	Stale bool `json:"stale,omitempty"`
 }

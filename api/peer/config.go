@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/api/pool"
-	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
@@ -106,15 +106,15 @@ type Config struct {
 	// SnapshotInterval is how often a snapshot of the store is taken; 0 for never.
 	// SnapshotKeep of them are kept in SnapshotDirectory, and as many at each place
 	// on another machine.
-	SnapshotInterval  Duration           `json:"snapshotInterval,omitempty"`
-	SnapshotKeep      int                `json:"snapshotKeep,omitempty"`
-	SnapshotDirectory string             `json:"snapshotDirectory,omitempty"`
-	SnapshotS3        snapshot.S3Config  `json:"snapshotS3,omitzero"`
-	SnapshotSSH       snapshot.SSHConfig `json:"snapshotSSH,omitzero"`
+	SnapshotInterval  Duration              `json:"snapshotInterval,omitempty"`
+	SnapshotKeep      int                   `json:"snapshotKeep,omitempty"`
+	SnapshotDirectory string                `json:"snapshotDirectory,omitempty"`
+	SnapshotS3        snapshotapi.S3Config  `json:"snapshotS3,omitzero"`
+	SnapshotSSH       snapshotapi.SSHConfig `json:"snapshotSSH,omitzero"`
 	// At most one of BackupS3, BackupSSH and BackupDirectory is the destination of backup sets.
-	BackupS3        snapshot.S3Config  `json:"backupS3,omitzero"`
-	BackupSSH       snapshot.SSHConfig `json:"backupSSH,omitzero"`
-	BackupDirectory BackupDirectory    `json:"backupDirectory,omitzero"`
+	BackupS3        snapshotapi.S3Config  `json:"backupS3,omitzero"`
+	BackupSSH       snapshotapi.SSHConfig `json:"backupSSH,omitzero"`
+	BackupDirectory BackupDirectory       `json:"backupDirectory,omitzero"`
 	// Backups start at BackupTime, in UTC, and at multiples of BackupInterval from it. An interval of 0 means never.
 	BackupInterval       Duration `json:"backupInterval,omitempty"`
 	BackupTime           string   `json:"backupTime,omitempty"`
@@ -361,16 +361,4 @@ func (c *Config) validateSnapshots() error {
 		return fmt.Errorf("snapshotSSH.%w", err)
 	}
 	return nil
-}
-
-// SnapshotDestinations are the places on other machines.
-func (c *Config) SnapshotDestinations() []snapshot.Destination {
-	var out []snapshot.Destination
-	if c.SnapshotS3.Set() {
-		out = append(out, snapshot.NewS3(c.SnapshotS3))
-	}
-	if c.SnapshotSSH.Set() {
-		out = append(out, snapshot.NewSSH(c.SnapshotSSH))
-	}
-	return out
 }

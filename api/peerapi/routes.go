@@ -7,7 +7,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/security"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -30,11 +30,11 @@ var (
 		Path: security.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized, NodeRole: "tripod:node-security",
 	})
 	// DesiredStateRoute waits for a change of the node's upgrade task, and UpkeepReportRoute stores the result.
-	DesiredStateRoute = hostapi.Define[DesiredStateQuery, upkeep.DesiredState](hostapi.Spec{
-		Method: "GET", Path: upkeep.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Nodes, NodeRole: "tripod:node-supply", Stream: true,
+	DesiredStateRoute = hostapi.Define[DesiredStateQuery, upkeepapi.DesiredState](hostapi.Spec{
+		Method: "GET", Path: upkeepapi.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Nodes, NodeRole: "tripod:node-supply", Stream: true,
 	})
-	UpkeepReportRoute = hostapi.Define[upkeep.Report, hostapi.None](hostapi.Spec{
-		Method: "POST", Path: upkeep.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Nodes, NodeRole: "tripod:node-supply", Stream: true, MaxRequestBytes: 256 << 10,
+	UpkeepReportRoute = hostapi.Define[upkeepapi.Report, hostapi.None](hostapi.Spec{
+		Method: "POST", Path: upkeepapi.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Nodes, NodeRole: "tripod:node-supply", Stream: true, MaxRequestBytes: 256 << 10,
 	})
 	// ReachabilityRoute makes the peer connect to the calling node's kubelet API.
 	ReachabilityRoute = hostapi.Define[hostapi.None, Reachability](hostapi.Spec{

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
@@ -118,7 +119,7 @@ func moveFile(from, to string) error {
 // placed is a snapshot and where it is.
 type placed struct {
 	Place string `json:"place"` // "directory", "s3", "ssh"
-	snapshot.File
+	snapshotapi.File
 }
 
 // whose names a snapshot's cluster for a reader; own is the present one's ID, empty when
@@ -161,7 +162,7 @@ func listCommand(f *flags) *cobra.Command {
 				all = append(all, placed{snapshot.Local, s})
 			}
 			var failed error
-			for _, d := range cfg.SnapshotDestinations() {
+			for _, d := range snapshot.Destinations(&cfg) {
 				there, err := d.List(ctx)
 				failed = errors.Join(failed, err)
 				owners.ResolveAt(ctx, d, there)
@@ -191,7 +192,7 @@ func listCommand(f *flags) *cobra.Command {
 func fetch(ctx context.Context, cfg peer.Config, ref string) (string, func(), error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchFor)
 	defer cancel()
-	return snapshot.Fetch(ctx, ref, cfg.SnapshotDirectory, cfg.StateDir, cfg.SnapshotDestinations())
+	return snapshot.Fetch(ctx, ref, cfg.SnapshotDirectory, cfg.StateDir, snapshot.Destinations(&cfg))
 }
 
 const whichSnapshot = "SNAPSHOT is a file, or a name that `controld snapshot list` shows."

@@ -14,7 +14,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -48,7 +47,7 @@ func storageDiskCommand() *cobra.Command {
 	return c
 }
 
-func printCephDisks(w io.Writer, all []ceph.Disk) error {
+func printCephDisks(w io.Writer, all []cephapi.Disk) error {
 	t := cli.NewTable(w, "ID", "HOST", "DEVICE", "STATE", "SIZE", "USED")
 	for _, d := range all {
 		state := map[bool]string{true: "up", false: "down"}[d.Up] + map[bool]string{true: "", false: ", out"}[d.In]

@@ -20,7 +20,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/features/ceph"
 )
 
 // cephLocation takes the place of a node's name for the volumes and snapshots on Ceph. No Node can have this name.
@@ -146,7 +145,7 @@ func (c *controller) explainCephVolume(handle string) []runtime.Wait {
 
 // withDeletionCheck makes a deletion in Ceph, which can take long to begin, end without effect if the PV is rescued meanwhile.
 func (c *controller) withDeletionCheck(ctx context.Context, v *corev1.PersistentVolume) context.Context {
-	return ceph.WithDeletionCheck(ctx, func(ctx context.Context) error {
+	return cephapi.WithDeletionCheck(ctx, func(ctx context.Context) error {
 		due, err := c.confirmDeletion(ctx, v)
 		if err == nil && !due {
 			return status.Errorf(codes.Aborted, "the data is kept, because the PV %s is no longer due for deletion", v.Name)
@@ -157,7 +156,7 @@ func (c *controller) withDeletionCheck(ctx context.Context, v *corev1.Persistent
 
 // withSnapshotDeletionCheck is like withDeletionCheck, for the deletionPolicy of a VolumeSnapshotContent.
 func (c *controller) withSnapshotDeletionCheck(ctx context.Context, name string) context.Context {
-	return ceph.WithDeletionCheck(ctx, func(ctx context.Context) error {
+	return cephapi.WithDeletionCheck(ctx, func(ctx context.Context) error {
 		u, err := c.dynamic.Resource(snapshotContentsGVR).Get(ctx, name, metav1.GetOptions{})
 		if err != nil {
 			return fmt.Errorf("read VolumeSnapshotContent %s: %w", name, err)

@@ -74,7 +74,7 @@ func (r *Runner) newControllerManager(factory informers.SharedInformerFactory, m
 	if err != nil {
 		return nil, err
 	}
-	autoscaler, err := r.Autoscaler()
+	features, err := r.FeatureControllers()
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +87,7 @@ func (r *Runner) newControllerManager(factory informers.SharedInformerFactory, m
 		NodeLiveness:           r.NodeLiveness,
 		TokenFor:               api.ControllerTokens(),
 		LoadBalancer:           balancer,
-		Power:                  r.Power(),
-		Autoscaler:             autoscaler,
+		Features:               features,
 		Disabled:               futureResources(api.FutureResources()).disabledControllers(),
 		Paused:                 r.Paused,
 		VolumeRestorer:         r.VolumeRestorer,

@@ -47,10 +47,8 @@ type Runner struct {
 	NewTasks func() []*Task
 	// CAChanged returns a channel that is closed after the next change of this peer's CAs.
 	CAChanged func() <-chan struct{}
-	// Power returns the configuration of the controllers of Machines.
-	Power func() controllers.PowerConfig
-	// Autoscaler returns the autoscaler's configuration.
-	Autoscaler func() (controllers.AutoscalerConfig, error)
+	// FeatureControllers is called whenever the controllers start.
+	FeatureControllers func() ([]controllers.FeatureController, error)
 	// NodeLiveness gives the node controller the heartbeats of all peers.
 	NodeLiveness *controllers.NodeLiveness
 	// Paused reports whether a site power-off has paused evictions and autoscaling.

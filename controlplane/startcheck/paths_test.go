@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/host/sandbox"
 )
 
@@ -19,7 +19,7 @@ func TestPaths_InTheSandbox(t *testing.T) {
 		"ReadWritePaths":                       {AuditLog: "/srv/audit.log"},
 		"not a directory":                      {StateDir: "/dev/null"},
 		"stateDir: /srv/controld is read-only": {StateDir: "/srv/controld"},
-		"hides /root/secret-key":               {BackupS3: snapshot.S3Config{SecretKeyFile: "/root/secret-key"}},
+		"hides /root/secret-key":               {BackupS3: snapshotapi.S3Config{SecretKeyFile: "/root/secret-key"}},
 	} {
 		err := errors.Join(InputFiles(cfg, unit), CredentialFiles(cfg, unit), OutputPaths(cfg, unit))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

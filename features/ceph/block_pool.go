@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
 )
 
 // These are the images in a volume's namespace.
@@ -155,7 +157,7 @@ func (p BlockPool) Delete(ctx context.Context, volume string) error {
 		if err := p.checkNotOpen(ctx, volume); err != nil {
 			return err
 		}
-		if err := checkDeletion(ctx); err != nil {
+		if err := cephapi.CheckDeletion(ctx); err != nil {
 			return err
 		}
 		if err := p.Client.rbd(ctx, "rename", p.path(volume, dataImage), p.path(volume, deletedImage)); err != nil {

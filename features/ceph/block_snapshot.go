@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"syscall"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
 )
 
 // maxImageSnapshots is below the 510 snapshots with which the kernel's client can map an image (RBD_MAX_SNAP_COUNT). The
@@ -97,7 +99,7 @@ func (p BlockPool) CreateSnapshot(ctx context.Context, s Snapshot) error {
 func (p BlockPool) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	image, id, err := p.findSnapshot(ctx, s)
 	if id != 0 {
-		if err := checkDeletion(ctx); err != nil {
+		if err := cephapi.CheckDeletion(ctx); err != nil {
 			return err
 		}
 		err = p.rbdWithLock(ctx, s.Volume, image, "snap", "rm", "--no-progress", image+"@"+s.Name)

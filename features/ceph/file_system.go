@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
 )
 
 const subvolumeGroup = "tripod"
@@ -137,7 +139,7 @@ func (f FileSystem) Delete(ctx context.Context, volume string) error {
 		if err := f.removeUnfinishedCopiesOf(ctx, volume); err != nil {
 			return err
 		}
-		if err := checkDeletion(ctx); err != nil {
+		if err := cephapi.CheckDeletion(ctx); err != nil {
 			return err
 		}
 	}
@@ -178,7 +180,7 @@ func (f FileSystem) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	// The manager finishes a command even after the caller has given up. Listing first keeps an outage from queuing the removal.
 	err := f.Client.ceph(ctx, f.command("subvolume snapshot ls", s.Volume)...)
 	if err == nil {
-		if err := checkDeletion(ctx); err != nil {
+		if err := cephapi.CheckDeletion(ctx); err != nil {
 			return err
 		}
 		err = f.Client.ceph(ctx, f.command("subvolume snapshot rm", s.Volume, s.Name)...)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"unicode"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
 )
 
 // NewKey returns a random key, in the encoding of Ceph's CryptoKey: the type AES, a creation time, the length and the secret.
@@ -127,7 +129,7 @@ func (c Client) IsDiskNeeded(ctx context.Context, id int) (bool, error) {
 }
 
 // PurgeDisk removes a stopped OSD from the cluster. Ceph refuses that while it needs the OSD.
-func (c Client) PurgeDisk(ctx context.Context, d Disk) error {
+func (c Client) PurgeDisk(ctx context.Context, d cephapi.Disk) error {
 	id := strconv.Itoa(d.ID)
 	purge := []string{"osd", "purge", id}
 	if d.Host == "" { // This needs no healthy cluster, and Ceph refuses it for an OSD that has ever run.

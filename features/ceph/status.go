@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
 )
 
 // Status is a part of the output of `ceph status`.
@@ -73,21 +75,8 @@ func (c Client) MonitorMap(ctx context.Context) (MonitorMap, error) {
 	return m, nil
 }
 
-// Disk is an OSD. Up means that its daemon runs, and In that Ceph places data on it.
-type Disk struct {
-	ID        int    `json:"id"`
-	Host      string `json:"host"`
-	Device    string `json:"device,omitempty"`
-	Up        bool   `json:"up"`
-	In        bool   `json:"in"`
-	Bytes     int64  `json:"bytes"`
-	UsedBytes int64  `json:"usedBytes"`
-	// PlacementGroups is the number of placement groups of which it has a copy.
-	PlacementGroups int `json:"placementGroups"`
-}
-
 // Disks returns all OSDs, sorted by ID. It needs a running manager.
-func (c Client) Disks(ctx context.Context) (disks []Disk, _ error) {
+func (c Client) Disks(ctx context.Context) (disks []cephapi.Disk, _ error) {
 	usage, err := query[struct {
 		Nodes, Stray []struct {
 			ID, PGs  int
@@ -108,7 +97,7 @@ func (c Client) Disks(ctx context.Context) (disks []Disk, _ error) {
 		return nil, fmt.Errorf("list Ceph's disks: %w", err)
 	}
 	for _, osd := range slices.Concat(usage.Nodes, usage.Stray) {
-		disk := Disk{ID: osd.ID, Up: osd.Status == "up", In: osd.Reweight > 0, Bytes: osd.KB << 10, UsedBytes: osd.KBUsed << 10, PlacementGroups: osd.PGs}
+		disk := cephapi.Disk{ID: osd.ID, Up: osd.Status == "up", In: osd.Reweight > 0, Bytes: osd.KB << 10, UsedBytes: osd.KBUsed << 10, PlacementGroups: osd.PGs}
 		for _, m := range metadata {
 			if m.ID == osd.ID {
 				disk.Host, disk.Device = m.Hostname, m.Devices
@@ -116,6 +105,6 @@ func (c Client) Disks(ctx context.Context) (disks []Disk, _ error) {
 		}
 		disks = append(disks, disk)
 	}
-	slices.SortFunc(disks, func(a, b Disk) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(disks, func(a, b cephapi.Disk) int { return cmp.Compare(a.ID, b.ID) })
 	return disks, nil
 }

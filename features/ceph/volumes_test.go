@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/features/ceph/cephtest"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -118,7 +119,7 @@ func testUnfinishedCopy(t *testing.T, c *cephtest.Cluster) {
 func testWithdrawnDeletion(t *testing.T, v ceph.Volumes, prefix string) {
 	volume, withdrawn := prefix+"-rescued", errors.New("withdrawn")
 	must(t, v.Create(t.Context(), volume, mib, nil))
-	ctx := ceph.WithDeletionCheck(t.Context(), func(context.Context) error { return withdrawn })
+	ctx := cephapi.WithDeletionCheck(t.Context(), func(context.Context) error { return withdrawn })
 	snapshot := ceph.Snapshot{Volume: volume, Name: "s"}
 	must(t, v.CreateSnapshot(t.Context(), snapshot))
 	wantError(t, "delete the snapshot", v.DeleteSnapshot(ctx, snapshot), withdrawn)

@@ -3,6 +3,8 @@ package timesync
 import (
 	"fmt"
 	"net/netip"
+
+	"github.com/tripod-cluster/tripod/api/timeapi"
 )
 
 // Debian's AppArmor profile lets chronyd read its files only in /etc/chrony. The prerm scripts also name these paths.
@@ -80,7 +82,7 @@ Before=time-sync.target
 )
 
 // serviceFiles returns the files that chrony reads only when it starts, by path. An empty file must not exist.
-func serviceFiles(s *Settings, mode Mode, hasAccessRules bool, localOptions string) map[string]string {
+func serviceFiles(s *timeapi.Settings, mode Mode, hasAccessRules bool, localOptions string) map[string]string {
 	files := map[string]string{configFile: "", caFile: "", certFile: "", keyFile: "", dropInFile: "", bootCheckFile: ""}
 	config := ""
 	if s.Server != nil && mode != Disabled {
@@ -93,7 +95,7 @@ func serviceFiles(s *Settings, mode Mode, hasAccessRules bool, localOptions stri
 	}
 	if mode == FollowsPeers {
 		config += clientConfig
-		files[caFile], files[dropInFile] = encodePEM("CERTIFICATE", s.CAs...), header+fmt.Sprintf(clientDropIn, s.owner())
+		files[caFile], files[dropInFile] = encodePEM("CERTIFICATE", s.CAs...), header+fmt.Sprintf(clientDropIn, ownerOf(s))
 		files[bootCheckFile] = header + bootCheckScript
 		if s.Server != nil {
 			config += orphanConfig + localOptions + "\n"
@@ -108,7 +110,7 @@ func serviceFiles(s *Settings, mode Mode, hasAccessRules bool, localOptions stri
 
 // sourceFiles returns the files that list the peers. They change without a restart, so that the time service keeps
 // running while a peer joins.
-func sourceFiles(s *Settings, mode Mode) map[string]string {
+func sourceFiles(s *timeapi.Settings, mode Mode) map[string]string {
 	switch {
 	case mode != FollowsPeers:
 		return map[string]string{sourcesFile: "", startupFile: ""}

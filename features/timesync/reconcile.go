@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/timeapi"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
@@ -29,8 +30,8 @@ var includesConfigFile = regexp.MustCompile(`(?m)^\s*(confdir|include)\s.*/etc/c
 
 // Reconcile chooses the host's mode, configures chrony for it, and records the result for Warnings. It returns an error
 // only if it cannot record a result.
-func (h Host) Reconcile(ctx context.Context, s *Settings, log *slog.Logger) error {
-	if err := s.validate(); err != nil {
+func (h Host) Reconcile(ctx context.Context, s *timeapi.Settings, log *slog.Logger) error {
+	if err := validateSettings(s); err != nil {
 		return err
 	}
 	lock, err := h.lock()
@@ -48,7 +49,7 @@ func (h Host) Reconcile(ctx context.Context, s *Settings, log *slog.Logger) erro
 	if boot := strings.TrimSpace(h.read(bootIDFile)); boot != before.Boot {
 		next = status{Format: statusFormat, Mode: before.Mode, Applied: before.Applied, PeersAnswered: before.PeersAnswered, RefusedConfig: before.RefusedConfig, Boot: boot}
 	}
-	next.Owner = s.owner()
+	next.Owner = ownerOf(s)
 	if err := h.advance(ctx, s, &next); err != nil {
 		next.setProblem(health.TimeSetupFailed, "chrony cannot be configured: "+err.Error(), h.uptime())
 		log.Warn("cannot configure chrony; retrying", "err", err)
@@ -64,7 +65,7 @@ func (h Host) Reconcile(ctx context.Context, s *Settings, log *slog.Logger) erro
 }
 
 // advance observes the host, applies the resulting mode, and updates st.
-func (h Host) advance(ctx context.Context, s *Settings, st *status) error {
+func (h Host) advance(ctx context.Context, s *timeapi.Settings, st *status) error {
 	o, err := h.observe(ctx)
 	if err != nil {
 		return err
@@ -101,7 +102,7 @@ func (h Host) advance(ctx context.Context, s *Settings, st *status) error {
 }
 
 // apply writes chrony's files, and makes a running chronyd use them.
-func (h Host) apply(ctx context.Context, s *Settings, mode Mode, o observation, st *status) error {
+func (h Host) apply(ctx context.Context, s *timeapi.Settings, mode Mode, o observation, st *status) error {
 	localOptions := ""
 	if mode == FollowsPeers && s.Server != nil {
 		if delays, err := h.chronyDelaysOrphanMode(ctx); err != nil {
@@ -142,7 +143,7 @@ func (h Host) apply(ctx context.Context, s *Settings, mode Mode, o observation, 
 
 // reloadSources removes the unreachable peers from chronyd and adds them again, because chronyd waits up to days before
 // it repeats a failed NTS key exchange.
-func (h Host) reloadSources(ctx context.Context, s *Settings, o observation, changed bool) error {
+func (h Host) reloadSources(ctx context.Context, s *timeapi.Settings, o observation, changed bool) error {
 	reachable := *s
 	reachable.Peers = slices.DeleteFunc(slices.Clone(s.Peers), func(peer netip.Addr) bool {
 		return !slices.ContainsFunc(o.peerSources, func(s source) bool { return s.reachable && s.name == peer.String() })
@@ -150,7 +151,7 @@ func (h Host) reloadSources(ctx context.Context, s *Settings, o observation, cha
 	if !changed && len(reachable.Peers) == len(s.Peers) {
 		return nil
 	}
-	load := func(s *Settings) error {
+	load := func(s *timeapi.Settings) error {
 		if err := h.write(sourcesFile, sourceFiles(s, FollowsPeers)[sourcesFile], 0o644); err != nil {
 			return err
 		}
@@ -195,7 +196,7 @@ func (h Host) Reset(ctx context.Context, daemon string) error {
 	}
 	defer lock.Close()
 	st := h.readStatus()
-	if err := h.apply(ctx, &Settings{}, Disabled, observation{}, &st); err != nil {
+	if err := h.apply(ctx, &timeapi.Settings{}, Disabled, observation{}, &st); err != nil {
 		return fmt.Errorf("remove the peers from chrony's configuration: %w", err)
 	}
 	_ = os.Remove(h.root + filepath.Dir(dropInFile)) // It stays if it has other drop-ins.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/timeapi"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
@@ -63,7 +64,7 @@ func (f *fakeHost) startProcess(name, capabilities string) {
 	f.put("/proc/7/status", "CapPrm:\t"+capabilities+"\n")
 }
 
-func (f *fakeHost) expect(s *Settings, sources string, mode Mode, restart bool) {
+func (f *fakeHost) expect(s *timeapi.Settings, sources string, mode Mode, restart bool) {
 	f.t.Helper()
 	f.commands, f.output["chronyc"] = "", sources
 	must(f.t, f.Reconcile(f.t.Context(), s, discard))

@@ -14,30 +14,14 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/timeapi"
 )
-
-// Settings describe the cluster's time service to a host.
-type Settings struct {
-	// Peers are the addresses of the time servers, without this host's own.
-	Peers []netip.Addr `json:"peers"`
-	// CAs are the DER certificates that verify the time servers.
-	CAs [][]byte `json:"cas"`
-	// Server is set only for a peer's own host.
-	Server *ServerKeyPair `json:"server,omitempty"`
-	// Clients are the networks that a peer serves.
-	Clients []netip.Prefix `json:"clients,omitempty"`
-}
-
-// ServerKeyPair is a peer's DER certificate and PKCS #8 key for NTS. It authenticates nothing but time.
-type ServerKeyPair struct {
-	Certificate []byte `json:"certificate"`
-	Key         []byte `json:"key"`
-}
 
 // NodeSettings returns the settings for all nodes, which contain no secret. secrets has one element for each CA
 // generation of the cluster. Ed25519 signatures are deterministic, so all peers compute the same bytes.
-func NodeSettings(peers []netip.Addr, secrets [][]byte) (*Settings, error) {
-	s := &Settings{Peers: slices.Compact(slices.SortedFunc(slices.Values(peers), netip.Addr.Compare))}
+func NodeSettings(peers []netip.Addr, secrets [][]byte) (*timeapi.Settings, error) {
+	s := &timeapi.Settings{Peers: slices.Compact(slices.SortedFunc(slices.Values(peers), netip.Addr.Compare))}
 	for _, secret := range secrets {
 		ca, _, err := deriveCA(secret)
 		if err != nil {
@@ -45,7 +29,7 @@ func NodeSettings(peers []netip.Addr, secrets [][]byte) (*Settings, error) {
 		}
 		s.CAs = append(s.CAs, ca.Raw)
 	}
-	if err := s.validate(); err != nil {
+	if err := validateSettings(s); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -53,7 +37,7 @@ func NodeSettings(peers []netip.Addr, secrets [][]byte) (*Settings, error) {
 
 // PeerSettings returns the settings for the peer at self. Its certificate comes from the last secret, which must be that
 // of the oldest generation, because every host trusts it.
-func PeerSettings(self netip.Addr, peers []netip.Addr, secrets [][]byte) (*Settings, error) {
+func PeerSettings(self netip.Addr, peers []netip.Addr, secrets [][]byte) (*timeapi.Settings, error) {
 	s, err := NodeSettings(peers, secrets)
 	if err != nil {
 		return nil, err
@@ -68,7 +52,7 @@ func PeerSettings(self netip.Addr, peers []netip.Addr, secrets [][]byte) (*Setti
 	template, key := deriveTemplate(secret, "server "+self.String())
 	template.KeyUsage, template.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	template.IPAddresses = []net.IP{self.AsSlice()}
-	s.Server = &ServerKeyPair{}
+	s.Server = &timeapi.ServerKeyPair{}
 	if s.Server.Certificate, err = x509.CreateCertificate(rand.Reader, template, ca, key.Public(), caKey); err != nil {
 		return nil, fmt.Errorf("sign the time server's certificate: %w", err)
 	}
@@ -112,9 +96,9 @@ func deriveTemplate(secret []byte, name string) (*x509.Certificate, ed25519.Priv
 	}, key
 }
 
-// validate keeps an unprivileged controld from writing arbitrary text into chrony's configuration. An IPv6 zone may
+// validateSettings keeps an unprivileged controld from writing arbitrary text into chrony's configuration. An IPv6 zone may
 // contain any character.
-func (s *Settings) validate() error {
+func validateSettings(s *timeapi.Settings) error {
 	if len(s.CAs) == 0 {
 		return errors.New("the time settings have no CA")
 	}
@@ -126,8 +110,8 @@ func (s *Settings) validate() error {
 	return nil
 }
 
-// owner returns the daemon to which the settings belong.
-func (s *Settings) owner() string {
+// ownerOf returns the daemon to which the settings belong.
+func ownerOf(s *timeapi.Settings) string {
 	if s.Server != nil {
 		return "controld"
 	}

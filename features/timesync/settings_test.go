@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/timeapi"
 )
 
 var (
@@ -20,14 +22,14 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func nodeSettings(t *testing.T, secrets ...[]byte) *Settings {
+func nodeSettings(t *testing.T, secrets ...[]byte) *timeapi.Settings {
 	t.Helper()
 	s, err := NodeSettings(testPeers, secrets)
 	must(t, err)
 	return s
 }
 
-func peerSettings(t *testing.T) *Settings {
+func peerSettings(t *testing.T) *timeapi.Settings {
 	t.Helper()
 	s, err := PeerSettings(testPeers[0], testPeers, testSecrets)
 	must(t, err)

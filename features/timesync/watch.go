@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/api/timeapi"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
@@ -30,7 +31,7 @@ const (
 
 // Watch calls reconcile when the settings or the host have changed, and then at growing intervals, until ctx is
 // cancelled. settings returns nil while they are unknown.
-func (h Host) Watch(ctx context.Context, settings func() (*Settings, error), reconcile func(*Settings) error, log *slog.Logger) {
+func (h Host) Watch(ctx context.Context, settings func() (*timeapi.Settings, error), reconcile func(*timeapi.Settings) error, log *slog.Logger) {
 	var lastInputs []any
 	var interval time.Duration
 	var due time.Time
@@ -68,7 +69,7 @@ func (h Host) modified(path string) int64 {
 }
 
 // WriteRequest asks controld-time.service to call Reconcile.
-func (h Host) WriteRequest(s *Settings) error {
+func (h Host) WriteRequest(s *timeapi.Settings) error {
 	content, err := json.Marshal(s)
 	if err != nil {
 		return err
@@ -87,7 +88,7 @@ func (h Host) ServeRequest(ctx context.Context, log *slog.Logger) error {
 	if err := errors.Join(err, os.Remove(h.root+requestFile)); err != nil {
 		return err
 	}
-	var s Settings
+	var s timeapi.Settings
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() || json.NewDecoder(io.LimitReader(file, maxRequestSize)).Decode(&s) != nil {
 		return fmt.Errorf("%s is not a request from controld: check this host for tampering", requestFile)
 	}

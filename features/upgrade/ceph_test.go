@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -112,7 +112,7 @@ func TestReboot_FinishesWhileTheHostsDaemonsAreDown(t *testing.T) {
 		t.Errorf("got %+v and %d queries during the reboot, want no hold and no query", p, ceph.queries)
 	}
 	delete(c.healthProblemByPeer, "a")
-	must(t, c.coordinator.StoreReport(t.Context(), p.Hosts[0], upkeep.Report{Order: p.taskID()}))
+	must(t, c.coordinator.StoreReport(t.Context(), p.Hosts[0], upkeepapi.Report{Order: p.taskID()}))
 	if got := c.runSteps(1); got.Stage != Settle {
 		t.Errorf("got %+v, want the stage %s although Ceph refuses", got, Settle)
 	}
@@ -122,7 +122,7 @@ func TestNext_NextHostNeedsItsOwnCurrentAnswer(t *testing.T) {
 	first, second := Host{Role: Node, Name: "a"}, Host{Role: Node, Name: "b"}
 	p := Plan{ID: "id", Request: Request{System: true}, Stage: Settle, Hosts: []Host{first, second}}
 	s := Observation{
-		Reports: map[string]upkeep.Report{first.String(): {}, second.String(): {}}, Well: time.Minute,
+		Reports: map[string]upkeepapi.Report{first.String(): {}, second.String(): {}}, Well: time.Minute,
 		mustAskCeph: true, ceph: cephAnswer{host: first.String(), runsDaemons: true}, Waited: operation.CephDetectionTime - time.Second,
 	}
 	if p, _ = Next(p, s); p.Stage != Settle {
@@ -142,7 +142,7 @@ func TestRollback_RefusesReleaseWithoutCephWhileConnected(t *testing.T) {
 	for from, wantRefused := range map[string]bool{"0.1.0~2203": true, "0.2.0": false} {
 		c, _ := newFakeClusterWithCeph(t, Plan{Stage: Done, At: 1})
 		c.changePlan(func(p *Plan) {
-			p.Request, p.Hosts = Request{To: "0.3.0"}, []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": from}}}
+			p.Request, p.Hosts = Request{To: "0.3.0"}, []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": from}}}
 		})
 		if _, err := c.coordinator.Command(t.Context(), "back", nil); (err != nil) != wantRefused || strings.Contains(fmt.Sprint(err), "does not support Ceph") != wantRefused {
 			t.Errorf("rollback to %s: got %v, want refused=%t", from, err, wantRefused)

@@ -18,9 +18,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/features/supply"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/apisupport"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
@@ -110,7 +110,7 @@ func (k *Coordinator) readPlan() (Plan, records.Version, error) {
 
 // Installed returns the version of a host's daemon according to its last report.
 func (k *Coordinator) Installed(h Host) string {
-	var r upkeep.Report
+	var r upkeepapi.Report
 	_, _ = k.Records.Get(hostReportsKeyPrefix+h.String(), &r) // on error the version is unknown
 	return r.Installed[h.Role.daemonName()]
 }
@@ -281,8 +281,8 @@ func (k *Coordinator) storeCommand(ctx context.Context, command string, skip []s
 }
 
 // StoreReport stores a host's report if it has changed.
-func (k *Coordinator) StoreReport(ctx context.Context, h Host, r upkeep.Report) error {
-	var previous upkeep.Report
+func (k *Coordinator) StoreReport(ctx context.Context, h Host, r upkeepapi.Report) error {
+	var previous upkeepapi.Report
 	if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &previous); err == nil && reflect.DeepEqual(previous, r) {
 		return nil
 	}
@@ -301,7 +301,7 @@ func (k *Coordinator) Needs(ctx context.Context, needs supply.Needs) error {
 			needs.Package(name, v, "`controld upgrade back`")
 		}
 	}
-	for _, name := range upkeep.Own {
+	for _, name := range upkeepapi.Own {
 		if p.Open() {
 			needs.Package(name, p.To, "the upgrade that is under way")
 		}
@@ -313,12 +313,12 @@ func (k *Coordinator) Needs(ctx context.Context, needs supply.Needs) error {
 }
 
 // membersAndReports returns all peers and nodes, and a possibly empty report for each.
-func (k *Coordinator) membersAndReports(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
+func (k *Coordinator) membersAndReports(ctx context.Context) ([]Member, map[string]upkeepapi.Report, error) {
 	_, nodes, _, err := k.Cluster.Kube()
 	if err != nil {
 		return nil, nil, err
 	}
-	all, err := records.List[upkeep.Report](k.Records, hostReportsKeyPrefix)
+	all, err := records.List[upkeepapi.Report](k.Records, hostReportsKeyPrefix)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -326,7 +326,7 @@ func (k *Coordinator) membersAndReports(ctx context.Context) ([]Member, map[stri
 	for _, n := range nodes {
 		members = append(members, memberFromNode(n))
 	}
-	reports := map[string]upkeep.Report{}
+	reports := map[string]upkeepapi.Report{}
 	for i, m := range members {
 		r := all[m.String()]
 		reports[m.String()], members[i].Package = r, r.Installed[m.Role.daemonName()]

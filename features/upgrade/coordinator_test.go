@@ -21,9 +21,9 @@ import (
 	restfake "k8s.io/client-go/rest/fake"
 
 	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/features/supply"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -57,7 +57,7 @@ func newFakeClusterWithDatabase(t *testing.T, p Plan) *fakeClusterWithDatabase {
 	s := store.New(store.Options{})
 	c.coordinator = &Coordinator{Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Supply: &supply.Replicator{}, Cluster: c, Log: slog.New(slog.DiscardHandler)}
 	c.coordinator.Supply.Records = c.coordinator.Records
-	p.ID, p.Request, p.Hosts = "id", Request{System: true, Drain: true}, []Host{{Role: Node, Name: "worker", Before: upkeep.Versions{"libc": "1"}}}
+	p.ID, p.Request, p.Hosts = "id", Request{System: true, Drain: true}, []Host{{Role: Node, Name: "worker", Before: upkeepapi.Versions{"libc": "1"}}}
 	must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: p.storedPlan()}))
 	return c
 }
@@ -127,7 +127,7 @@ func (c *fakeClusterWithDatabase) runSteps(n int) Progress {
 		p, err := c.coordinator.Plan()
 		must(c.t, err)
 		if p.Stage == Preflight {
-			must(c.t, c.coordinator.StoreReport(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
+			must(c.t, c.coordinator.StoreReport(c.t.Context(), p.Hosts[0], upkeepapi.Report{Installed: upkeepapi.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
 		}
 		_, err = c.coordinator.reconcileStep(c.t.Context(), &stageState{})
 		must(c.t, err)
@@ -267,7 +267,7 @@ func TestCommand_TaskDoesNotDependOnLeaderVersion(t *testing.T) {
 		for _, problem := range []string{"", "does not answer"} {
 			c := newFakeClusterWithDatabase(t, Plan{})
 			c.healthProblemByPeer["b"] = problem
-			stopped := Plan{ID: "id", Stage: Install, Stopped: []string{"it failed"}, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": "1"}}}}
+			stopped := Plan{ID: "id", Stage: Install, Stopped: []string{"it failed"}, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": "1"}}}}
 			must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: stopped.storedPlan()}))
 			p, err := c.coordinator.Command(t.Context(), word, nil)
 			must(t, err)
@@ -280,7 +280,7 @@ func TestCommand_TaskDoesNotDependOnLeaderVersion(t *testing.T) {
 
 func TestProgress_ShowsTheEndedRollbackAfterAPreflightCheck(t *testing.T) {
 	k := newCoordinatorWithPackage(t, "Section: admin")
-	rollback := Plan{ID: "id-back", Back: true, Stage: Done, At: 1, Hosts: []Host{{Peer, "a", upkeep.Versions{"controld": "1"}}}}
+	rollback := Plan{ID: "id-back", Back: true, Stage: Done, At: 1, Hosts: []Host{{Peer, "a", upkeepapi.Versions{"controld": "1"}}}}
 	must(t, k.Records.Write(t.Context(), map[string]any{planKey: rollback.storedPlan()}))
 	for range 2 {
 		check, err := k.Begin(t.Context(), Request{Check: true})

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -24,7 +24,7 @@ func TestRollback_RefusesReleaseWithoutFencingWhileInUse(t *testing.T) {
 		k := newFakeClusterWithDatabase(t, Plan{}).coordinator
 		k.Supply = &supply.Replicator{Records: k.Records}
 		k.Fencing = fakeFencing{tc.inUse}
-		plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": tc.from}}}}
+		plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": tc.from}}}}
 		must(t, k.Records.Write(t.Context(), map[string]any{planKey: plan.storedPlan()}))
 		if _, err := k.Command(t.Context(), "back", nil); !errors.Is(err, tc.want) {
 			t.Errorf("rollback to %s: got %v, want %v", tc.from, err, tc.want)

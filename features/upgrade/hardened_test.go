@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -18,7 +18,7 @@ func TestRollback_HardenedClusterRefusesEarlierRelease(t *testing.T) {
 	}{{"0.1.0~991", false, false}, {"0.1.0~991", true, true}, {"0.2.0", true, false}} {
 		k := newFakeClusterWithDatabase(t, Plan{}).coordinator
 		k.Supply = &supply.Replicator{Records: k.Records}
-		plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": tc.from}}}}
+		plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": tc.from}}}}
 		values := map[string]any{planKey: plan.storedPlan()}
 		if tc.hardened {
 			values[security.Key] = security.NewRecord(security.Settings{Profile: security.Standard})
@@ -36,7 +36,7 @@ func TestRollback_HardenedClusterRefusesEarlierRelease(t *testing.T) {
 func TestRollback_RefusedUntilExtraAPINamesAreRemoved(t *testing.T) {
 	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
 	k.Supply, k.PKI = &supply.Replicator{Records: k.Records}, pki.Dir(t.TempDir())
-	plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": "0.1.0~991"}}}}
+	plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": "0.1.0~991"}}}}
 	must(t, k.Records.Write(t.Context(), map[string]any{planKey: plan.storedPlan()}))
 	generation, err := pki.FirstGeneration(time.Now())
 	must(t, err)

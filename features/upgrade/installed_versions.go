@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/supply/apt"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -18,7 +18,7 @@ func (k *Coordinator) VersionNotes(hosts []Host) ([]string, error) {
 	if plan, err := k.Plan(); err != nil || plan.Open() {
 		return nil, err
 	}
-	reports, err := records.List[upkeep.Report](k.Records, hostReportsKeyPrefix)
+	reports, err := records.List[upkeepapi.Report](k.Records, hostReportsKeyPrefix)
 	if err != nil {
 		return nil, err
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
 	"github.com/tripod-cluster/tripod/features/supply"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 )
 
@@ -26,7 +26,7 @@ func TestRollback_RefusesVersionSkew(t *testing.T) {
 		c.cachedNode = c.node()
 		c.cachedNode.Status.NodeInfo.KubeletVersion = "v1.38.0"
 		p := Plan{ID: "id", Request: Request{To: "2"}, Stage: Done, At: 2, Hosts: []Host{
-			{Peer, "a", upkeep.Versions{"controld": "1"}}, {Node, tc.plannedNode, upkeep.Versions{"noded": "1"}},
+			{Peer, "a", upkeepapi.Versions{"controld": "1"}}, {Node, tc.plannedNode, upkeepapi.Versions{"noded": "1"}},
 		}}
 		must(t, c.coordinator.Records.Write(t.Context(), map[string]any{
 			planKey: p.storedPlan(), clusterversion.Key: clusterversion.Record{Minor: tc.cluster},

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -30,7 +30,7 @@ func (k *Coordinator) Unfinished(ctx context.Context) ([]operation.Status, error
 	}
 	// A timeout or a pause stops the plan and ends its disruption lock, but does not stop apt on the host.
 	if h, _ := p.Current(); !p.Runs() && p.mayStopPeerOn(h) && p.unreportedTask() != "" {
-		var r upkeep.Report
+		var r upkeepapi.Report
 		if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &r); err != nil || r.Order != p.unreportedTask() {
 			s.MayRestart = k.namesOf(ctx, h)
 		}

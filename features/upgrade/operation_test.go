@@ -13,8 +13,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -34,7 +34,7 @@ func (r twoHealthyPeers) Status(context.Context) (s raftfsm.Status) {
 }
 
 func TestRollback_TakesTurnsWithAnotherOperation(t *testing.T) {
-	k, before := newFakeClusterWithDatabase(t, Plan{}).coordinator, upkeep.Versions{"libc": "1"}
+	k, before := newFakeClusterWithDatabase(t, Plan{}).coordinator, upkeepapi.Versions{"libc": "1"}
 	finished := Plan{ID: "id", Request: Request{System: true}, Stage: Done, At: 2, Hosts: []Host{{Peer, "b", before}, {Peer, "a", before}}}
 	must(t, k.Records.Write(t.Context(), map[string]any{planKey: finished.storedPlan()}))
 	restart := operations.Disruption{Kind: operation.Hardening, Peer: "b", How: operation.Restart, Step: "b"}
@@ -70,7 +70,7 @@ func TestRollback_TakesTurnsWithAnotherOperation(t *testing.T) {
 		if task == nil {
 			t.Fatalf("peer %s has no task", name)
 		}
-		must(t, k.StoreReport(t.Context(), Host{Role: Peer, Name: name}, upkeep.Report{Order: task.ID}))
+		must(t, k.StoreReport(t.Context(), Host{Role: Peer, Name: name}, upkeepapi.Report{Order: task.ID}))
 		step()
 		if err := k.Operations.Lock(t.Context(), restart); !strings.Contains(fmt.Sprint(err), "an upgrade has finished with peer "+name) {
 			t.Fatalf("got %v, want the lock to be held until peer %s has settled", err, name)
@@ -82,7 +82,7 @@ func TestRollback_TakesTurnsWithAnotherOperation(t *testing.T) {
 
 func TestReconcile_RecordsATaskThatLostTheLock(t *testing.T) {
 	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
-	installing := Plan{ID: "id", Request: Request{System: true}, Stage: Install, Hosts: []Host{{Peer, "a", upkeep.Versions{"libc": "1"}}}}
+	installing := Plan{ID: "id", Request: Request{System: true}, Stage: Install, Hosts: []Host{{Peer, "a", upkeepapi.Versions{"libc": "1"}}}}
 	restart := operations.Disruption{Kind: operation.Hardening, Peer: "b", How: operation.Restart, Step: "b"}
 	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{
 		operation.Upgrade: k.Unfinished,
@@ -102,7 +102,7 @@ func TestReconcile_RecordsATaskThatLostTheLock(t *testing.T) {
 // The disruption lock covers only peers, but a host with Ceph's daemons must not stop beside another one either.
 func TestResume_IsRefusedDuringAPowerOff(t *testing.T) {
 	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
-	paused := Plan{ID: "id", Request: Request{System: true}, Stage: Install, Stopped: []string{"paused"}, Hosts: []Host{{Node, "worker", upkeep.Versions{"libc": "1"}}}}
+	paused := Plan{ID: "id", Request: Request{System: true}, Stage: Install, Stopped: []string{"paused"}, Hosts: []Host{{Node, "worker", upkeepapi.Versions{"libc": "1"}}}}
 	must(t, k.Records.Write(t.Context(), map[string]any{planKey: paused.storedPlan()}))
 	powerOff := []operation.Status{{Kind: operation.PeerPower, State: operation.Running}}
 	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{
@@ -122,14 +122,14 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 	k, a := newFakeClusterWithDatabase(t, Plan{}).coordinator, Host{Role: Peer, Name: "a"}
 	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{operation.Upgrade: k.Unfinished}}
 	installing := Plan{ID: "id", Stage: Install, Hosts: []Host{a}}
-	timedOut, _ := Next(installing, Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Waited: time.Hour})
+	timedOut, _ := Next(installing, Observation{Reports: map[string]upkeepapi.Report{a.String(): {}}, Waited: time.Hour})
 	cancelled, err := Command(timedOut, "cancel")
 	must(t, err)
-	timedOutBesideObstacle, _ := Next(installing, Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Peers: []string{"peer b is not ready"}, Waited: time.Hour})
+	timedOutBesideObstacle, _ := Next(installing, Observation{Reports: map[string]upkeepapi.Report{a.String(): {}}, Peers: []string{"peer b is not ready"}, Waited: time.Hour})
 	nodeOnA := Host{Role: Node, Name: "worker"}
 	timedOutAsNode, _ := Next(Plan{ID: "id", Request: Request{System: true}, Stage: Install, Hosts: []Host{nodeOnA}},
-		Observation{Reports: map[string]upkeep.Report{nodeOnA.String(): {}}, Waited: time.Hour})
-	obstacle := Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Peers: []string{"peer b is not ready"}}
+		Observation{Reports: map[string]upkeepapi.Report{nodeOnA.String(): {}}, Waited: time.Hour})
+	obstacle := Observation{Reports: map[string]upkeepapi.Report{a.String(): {}}, Peers: []string{"peer b is not ready"}}
 	pauseDuringObstacle := func(p Plan) Plan {
 		p, err := Command(p, "pause")
 		must(t, err)
@@ -141,7 +141,7 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 	withdrawn, _ := Next(installing, obstacle)
 	withheld := installing
 	withheld.Held = true
-	timedOutWithheld, _ := Next(withheld, Observation{Reports: map[string]upkeep.Report{a.String(): {}}, Waited: time.Hour})
+	timedOutWithheld, _ := Next(withheld, Observation{Reports: map[string]upkeepapi.Report{a.String(): {}}, Waited: time.Hour})
 	stoppedWith := func(reason string) Plan {
 		p := installing
 		p.Stopped = []string{reason}
@@ -176,7 +176,7 @@ func TestLock_WaitsForATaskThatOutlastsTheUpgrade(t *testing.T) {
 		"paused after a withdrawal": {plan: pauseDuringObstacle(withdrawn), peer: "b", wantRefusal: true},
 	} {
 		must(t, k.Records.Write(t.Context(), map[string]any{planKey: tc.plan.storedPlan()}))
-		must(t, k.StoreReport(t.Context(), a, upkeep.Report{Order: tc.reported}))
+		must(t, k.StoreReport(t.Context(), a, upkeepapi.Report{Order: tc.reported}))
 		_, err := k.Operations.PrepareLock(t.Context(), operations.Disruption{Kind: operation.PeerPower, Peer: tc.peer, How: operation.Restart}, map[string]any{})
 		if (err != nil) != tc.wantRefusal || err != nil && !strings.Contains(err.Error(), "may still restart peer a") {
 			t.Errorf("%s: got %v, want a refusal: %t", name, err, tc.wantRefusal)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // Request holds the options of an upgrade.
@@ -44,7 +44,7 @@ type Host struct {
 	Role Role   `json:"role"`
 	Name string `json:"name"`
 	// Before holds the previous versions of the packages that the upgrade changes on this host.
-	Before upkeep.Versions `json:"before,omitempty"`
+	Before upkeepapi.Versions `json:"before,omitempty"`
 }
 
 func (h Host) String() string { return string(h.Role) + " " + h.Name }
@@ -171,25 +171,25 @@ func (p Plan) stopObstacles(s Observation) []string {
 func (p Plan) taskID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }
 
 // OrderFor returns the task that a host must perform now, or nil.
-func (p Plan) OrderFor(role Role, name string) *upkeep.Task {
+func (p Plan) OrderFor(role Role, name string) *upkeepapi.Task {
 	matches, i := func(h Host) bool { return h.Role == role && h.Name == name }, -1
 	if p.Stage == Preflight {
 		i = slices.IndexFunc(p.Hosts, matches)
 	} else if h, ok := p.Current(); ok && matches(h) { // avoid a search, because every host calls this at each step
 		i = p.At
 	}
-	act, ok := map[Stage]upkeep.Action{Preflight: upkeep.Preflight, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
+	act, ok := map[Stage]upkeepapi.Action{Preflight: upkeepapi.Preflight, Install: upkeepapi.Install, Reboot: upkeepapi.Reboot}[p.Stage]
 	if !ok || !p.Runs() || p.Held && p.stageIsDisruptive() || i < 0 || p.skipsHost(p.Hosts[i]) {
 		return nil
 	}
-	o := &upkeep.Task{ID: p.taskID(), Act: act}
+	o := &upkeepapi.Task{ID: p.taskID(), Act: act}
 	switch {
 	case p.Back:
 		o.Packages, o.RollbackFrom = p.Hosts[i].Before, p.To
 	case p.System:
 		o.System = true
 	default:
-		o.Packages = upkeep.Versions{role.daemonName(): p.To, "kubectl": p.To, "tripod-kubectl": p.To}
+		o.Packages = upkeepapi.Versions{role.daemonName(): p.To, "kubectl": p.To, "tripod-kubectl": p.To}
 		o.OneWay = p.OneWay != "" && role == Peer
 	}
 	return o
@@ -198,7 +198,7 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Task {
 // Observation is the cluster state from which the leader decides the next step.
 type Observation struct {
 	// Reports holds the report of each host in the cluster, keyed by Host.String.
-	Reports map[string]upkeep.Report
+	Reports map[string]upkeepapi.Report
 	// failedChecks lists the preflight failures other than health problems and errors that hosts report.
 	failedChecks health.Report
 	// Obstacles lists further preflight failures, which a caller of Next may add.

@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/version"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 )
 
 var members = []Member{
@@ -36,14 +36,14 @@ func mustPlan(t *testing.T, q Request) Plan {
 // fakeHosts simulates hosts that execute their upgrade tasks.
 type fakeHosts struct {
 	versions map[string]string
-	reports  map[string]upkeep.Report
+	reports  map[string]upkeepapi.Report
 	actions  []string
 }
 
 func newFakeHosts() *fakeHosts {
-	s := &fakeHosts{versions: map[string]string{}, reports: map[string]upkeep.Report{}}
+	s := &fakeHosts{versions: map[string]string{}, reports: map[string]upkeepapi.Report{}}
 	for _, m := range members {
-		s.versions[m.String()], s.reports[m.String()] = "1", upkeep.Report{Installed: upkeep.Versions{}}
+		s.versions[m.String()], s.reports[m.String()] = "1", upkeepapi.Report{Installed: upkeepapi.Versions{}}
 	}
 	return s
 }
@@ -53,19 +53,19 @@ func (s *fakeHosts) runTask(p Plan, h Host, fails bool) {
 	if o == nil || s.reports[name].Order == o.ID {
 		return
 	}
-	r, to := upkeep.Report{Installed: upkeep.Versions{}, Order: o.ID}, o.Packages[h.Role.daemonName()]
+	r, to := upkeepapi.Report{Installed: upkeepapi.Versions{}, Order: o.ID}, o.Packages[h.Role.daemonName()]
 	if o.System {
 		to = "2"
 	}
 	if s.versions[name] != to {
-		r.Before = upkeep.Versions{h.Role.daemonName(): s.versions[name]}
+		r.Before = upkeepapi.Versions{h.Role.daemonName(): s.versions[name]}
 	}
-	if o.Act != upkeep.Preflight {
+	if o.Act != upkeepapi.Preflight {
 		s.actions = append(s.actions, fmt.Sprint(o.Act, " ", h))
 	}
 	if fails {
 		r.Failed = "it does not start"
-	} else if o.Act == upkeep.Install {
+	} else if o.Act == upkeepapi.Install {
 		s.versions[name] = to
 	}
 	s.reports[name] = r
@@ -132,7 +132,7 @@ func TestPlan_InvariantsUnderRandomEvents(t *testing.T) {
 			default:
 				s.runTask(p, members[r.IntN(len(members))].Host, p.Stage == Install && !p.Back && r.IntN(10) == 0)
 			}
-			acting := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { o := p.OrderFor(m.Role, m.Name); return o == nil || o.Act == upkeep.Preflight })
+			acting := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { o := p.OrderFor(m.Role, m.Name); return o == nil || o.Act == upkeepapi.Preflight })
 			if len(acting) > 1 || len(acting) == 1 && p.Snapshot == "" {
 				t.Fatalf("seed %d: got active hosts %v in %+v, want at most one, after the snapshot", seed, acting, p)
 			}
@@ -222,14 +222,14 @@ func TestPreflight_BlockingProblems(t *testing.T) {
 
 func TestPlan_SizeLimitWithThousandsOfHosts(t *testing.T) {
 	for kinds, want := range map[int]string{20: "", 5000: "differ too much"} {
-		p, reports := Plan{ID: "id", Request: Request{System: true}, Stage: Preflight}, map[string]upkeep.Report{}
+		p, reports := Plan{ID: "id", Request: Request{System: true}, Stage: Preflight}, map[string]upkeepapi.Report{}
 		for i := range 5000 {
-			h, before := Host{Role: Node, Name: fmt.Sprintf("node-%04d.rack-12.site.example", i)}, upkeep.Versions{}
+			h, before := Host{Role: Node, Name: fmt.Sprintf("node-%04d.rack-12.site.example", i)}, upkeepapi.Versions{}
 			for n := range 60 {
 				before[fmt.Sprint("libsomething", n)] = fmt.Sprint("1:2.3.4-5+deb12u", i%kinds)
 			}
 			p.Hosts = append(p.Hosts, h)
-			reports[h.String()] = upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: before, OneWay: []string{"linux-image-6.1.0-40-amd64"}}
+			reports[h.String()] = upkeepapi.Report{Installed: upkeepapi.Versions{}, Order: p.taskID(), Before: before, OneWay: []string{"linux-image-6.1.0-40-amd64"}}
 		}
 		seen := Observation{Reports: reports}
 		if want != "" { // the size error must survive the truncation of many other problems

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
@@ -25,15 +25,15 @@ func TestProperty_PreflightPassesOnlyWithEveryAnswer(t *testing.T) {
 		leaderFails := rapid.IntRange(0, 9).Draw(t, "the leader's own checks") == 9
 		hosts := p.Hosts
 		for waited := time.Duration(0); p.Runs() && waited < 2*stageTimeouts[Preflight]; waited += time.Minute {
-			s := Observation{Reports: map[string]upkeep.Report{}, Waited: waited}
+			s := Observation{Reports: map[string]upkeepapi.Report{}, Waited: waited}
 			if leaderFails {
 				s.Failure = fmt.Errorf("no answer after %v", waited)
 			}
 			for i, h := range hosts {
-				r := upkeep.Report{Installed: upkeep.Versions{"noded": "1"}, Order: p.taskID(), Before: upkeep.Versions{"noded": "1"}}
+				r := upkeepapi.Report{Installed: upkeepapi.Versions{"noded": "1"}, Order: p.taskID(), Before: upkeepapi.Versions{"noded": "1"}}
 				switch answer := answerByHost[i]; {
 				case answer == "missing":
-					r = upkeep.Report{}
+					r = upkeepapi.Report{}
 				case answer == "outdated", answer == "slow" && waited < 5*time.Minute:
 					r.Order = "an earlier task"
 				case answer == "failed":

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/test/harness/testrelease"
 )
@@ -16,7 +16,7 @@ func TestReleasedPlanAndReports_OpenWhole(t *testing.T) {
 		plan, err := k.Plan()
 		host.Must(err)
 		host.WantWhole(host.Values(planKey)[planKey], plan.storedPlan())
-		reports, err := records.List[upkeep.Report](k.Records, hostReportsKeyPrefix)
+		reports, err := records.List[upkeepapi.Report](k.Records, hostReportsKeyPrefix)
 		host.Must(err)
 		for key, value := range host.Values(hostReportsKeyPrefix) {
 			host.WantWhole(value, reports[strings.TrimPrefix(key, hostReportsKeyPrefix)])

@@ -5,15 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 func TestCommand_RefusesPlanThatNoLongerMatchesHosts(t *testing.T) {
 	const clusterBeforeRestore = 7
 	finished := func(from, to string) Plan {
 		return Plan{ID: "to-" + to, Request: Request{To: to}, Stage: Done, At: 2, Hosts: []Host{
-			{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": from}},
-			{Role: Node, Name: "worker", Before: upkeep.Versions{"noded": from}}}}
+			{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": from}},
+			{Role: Node, Name: "worker", Before: upkeepapi.Versions{"noded": from}}}}
 	}
 	restored := func(p Plan, stage Stage, at int) Plan {
 		p.Cluster, p.Stage, p.At = clusterBeforeRestore, stage, at
@@ -21,7 +21,7 @@ func TestCommand_RefusesPlanThatNoLongerMatchesHosts(t *testing.T) {
 	}
 	first, second := finished("1", "2"), finished("2", "3")
 	second.OneWay = "the store format changes"
-	system := Plan{ID: "system", Request: Request{System: true}, Stage: Done, At: 1, Hosts: []Host{{Role: Node, Name: "worker", Before: upkeep.Versions{"libc": "1"}}}}
+	system := Plan{ID: "system", Request: Request{System: true}, Stage: Done, At: 1, Hosts: []Host{{Role: Node, Name: "worker", Before: upkeepapi.Versions{"libc": "1"}}}}
 
 	for name, tc := range map[string]struct {
 		earlier, latest Plan
@@ -45,8 +45,8 @@ func TestCommand_RefusesPlanThatNoLongerMatchesHosts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			k := newFakeClusterWithDatabase(t, Plan{}).coordinator
 			must(t, k.Records.Write(t.Context(), map[string]any{planKey: tc.latest.storedPlan(), lastEffectivePlanKey: tc.earlier.storedPlan()}))
-			must(t, k.StoreReport(t.Context(), first.Hosts[0], upkeep.Report{Installed: upkeep.Versions{"controld": tc.peer}}))
-			must(t, k.StoreReport(t.Context(), first.Hosts[1], upkeep.Report{Installed: upkeep.Versions{"noded": tc.node}}))
+			must(t, k.StoreReport(t.Context(), first.Hosts[0], upkeepapi.Report{Installed: upkeepapi.Versions{"controld": tc.peer}}))
+			must(t, k.StoreReport(t.Context(), first.Hosts[1], upkeepapi.Report{Installed: upkeepapi.Versions{"noded": tc.node}}))
 			var before Plan
 			var err error
 			for command := range strings.FieldsSeq(tc.commands) {

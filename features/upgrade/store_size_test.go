@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 func TestRollback_RefusesReleaseThatCannotHoldTheStore(t *testing.T) {
@@ -20,7 +20,7 @@ func TestRollback_RefusesReleaseThatCannotHoldTheStore(t *testing.T) {
 		for range tc.mib {
 			must(t, k.Records.Local.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("large"), Value: mebibyte}}).Err)
 		}
-		plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": tc.from}}}}
+		plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": tc.from}}}}
 		must(t, k.Records.Write(t.Context(), map[string]any{planKey: plan.storedPlan()}))
 		if _, err := k.Command(t.Context(), "back", nil); (err != nil) != tc.refused || err != nil && !strings.Contains(err.Error(), "4 GiB") {
 			t.Errorf("rollback to %s with %d MiB: got %v, want refused = %v", tc.from, tc.mib, err, tc.refused)
@@ -29,7 +29,7 @@ func TestRollback_RefusesReleaseThatCannotHoldTheStore(t *testing.T) {
 }
 
 func TestRollback_StopsBeforeAPeerIfTheStoreHasGrown(t *testing.T) {
-	mebibyte, before := make([]byte, 1<<20), upkeep.Versions{"controld": "0.1.0~991"}
+	mebibyte, before := make([]byte, 1<<20), upkeepapi.Versions{"controld": "0.1.0~991"}
 	for _, tc := range []struct {
 		name    string
 		plan    Plan

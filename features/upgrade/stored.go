@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/api/health"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // maxStoredPlanBytes is the maximum size of a stored plan. A store request is limited to 2 MiB and may contain the previous
@@ -25,8 +25,8 @@ const planFormat = 1
 // once.
 type storedPlan struct {
 	Plan
-	Format  int               `json:"format,omitempty"`
-	Befores []upkeep.Versions `json:"befores,omitempty"`
+	Format  int                  `json:"format,omitempty"`
+	Befores []upkeepapi.Versions `json:"befores,omitempty"`
 	// Of holds, for each of Hosts, the index of its package list in Befores.
 	Of []int `json:"of,omitempty"`
 }

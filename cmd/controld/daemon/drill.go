@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 )
 
 // restoreDrillConfig returns the configuration for a restore drill, without the settings that act on other machines.
@@ -14,7 +14,7 @@ import (
 // controllers. Only API users can still cause outgoing requests: pod logs and exec go to the nodes, and aggregated APIs
 // to their Services.
 func restoreDrillConfig(c peer.Config) peer.Config {
-	c.SnapshotS3, c.SnapshotSSH = snapshot.S3Config{}, snapshot.SSHConfig{}
+	c.SnapshotS3, c.SnapshotSSH = snapshotapi.S3Config{}, snapshotapi.SSHConfig{}
 	c.AuditWebhook = ""
 	for _, name := range []string{"MutatingAdmissionWebhook", "ValidatingAdmissionWebhook"} {
 		c.EnableAdmissionPlugins = slices.DeleteFunc(slices.Clone(c.EnableAdmissionPlugins), func(s string) bool { return s == name })

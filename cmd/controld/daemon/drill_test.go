@@ -5,18 +5,19 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 )
 
 // A restore drill runs with a copy of the production configuration, but must not contact the machines named in it.
 func TestDrill_ContactsNoOtherHost(t *testing.T) {
 	c := peer.Default()
-	c.SnapshotS3 = snapshot.S3Config{Endpoint: "https://s3.example.com", Bucket: "b"}
-	c.SnapshotSSH = snapshot.SSHConfig{Address: "backup.example.com:22"}
+	c.SnapshotS3 = snapshotapi.S3Config{Endpoint: "https://s3.example.com", Bucket: "b"}
+	c.SnapshotSSH = snapshotapi.SSHConfig{Address: "backup.example.com:22"}
 	c.AuditWebhook = "/etc/controld/audit.kubeconfig"
 	c.EnableAdmissionPlugins = []string{"AlwaysPullImages", "ValidatingAdmissionWebhook"}
 	d := restoreDrillConfig(c)
-	if len(d.SnapshotDestinations()) != 0 || d.AuditWebhook != "" {
+	if len(snapshot.Destinations(&d)) != 0 || d.AuditWebhook != "" {
 		t.Errorf("got %+v, want no snapshot destinations and no audit webhook", d)
 	}
 	if !reflect.DeepEqual(d.EnableAdmissionPlugins, []string{"AlwaysPullImages"}) || !reflect.DeepEqual(d.DisableAdmissionPlugins, []string{"MutatingAdmissionWebhook", "ValidatingAdmissionWebhook"}) {

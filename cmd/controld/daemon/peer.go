@@ -34,6 +34,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline/sources"
 	membershippeer "github.com/tripod-cluster/tripod/features/membership/peer"
 	"github.com/tripod-cluster/tripod/features/networks/apivip"
+	powercontrollers "github.com/tripod-cluster/tripod/features/power/controllers"
 	readdresspeer "github.com/tripod-cluster/tripod/features/readdress/peer"
 	"github.com/tripod-cluster/tripod/features/security/peer/certs"
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
@@ -90,7 +91,7 @@ type Options struct {
 
 // checked refuses a configuration that no peer starts with, and returns its profiles of the scheduler.
 func checked(cfg peer.Config) (*profile.Config, error) {
-	if err := controllers.CheckNames(slices.Collect(maps.Keys(cfg.Workers))); err != nil {
+	if err := controllers.CheckNames(slices.Collect(maps.Keys(cfg.Workers)), powercontrollers.List(powercontrollers.Config{})...); err != nil {
 		return nil, fmt.Errorf("configuration: workers: %w", err)
 	}
 	if err := apiOptions(cfg).Validate(); err != nil {

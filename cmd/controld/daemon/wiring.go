@@ -30,6 +30,7 @@ import (
 	membershippeer "github.com/tripod-cluster/tripod/features/membership/peer"
 	networkspeer "github.com/tripod-cluster/tripod/features/networks/peer"
 	"github.com/tripod-cluster/tripod/features/power"
+	powercontrollers "github.com/tripod-cluster/tripod/features/power/controllers"
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
 	"github.com/tripod-cluster/tripod/features/power/peer/poweroff"
@@ -52,7 +53,7 @@ type outdatedHostsFunc = func(context.Context, operation.Kind) ([]string, record
 func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
 	return snapshots.New(p, snapshot.Config{
 		Dir: p.Config.SnapshotDirectory, Interval: time.Duration(p.Config.SnapshotInterval), Keep: p.Config.SnapshotKeep,
-		Store: p.Store, Peer: p.Identity.ID, Destinations: p.Config.SnapshotDestinations(), Log: p.Log, Registerer: reg,
+		Store: p.Store, Peer: p.Identity.ID, Destinations: snapshot.Destinations(&p.Config), Log: p.Log, Registerer: reg,
 		Verify: func(ctx context.Context, path string) (snapshot.Report, error) {
 			return VerifySnapshot(ctx, p.Config, path, false, nil)
 		},
@@ -171,10 +172,16 @@ func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *pow
 		Config: p.local.Config, Identity: p.local.Identity, Profiles: o.profiles, PKI: p.local.PKI, Raft: p.local.Raft, API: p.api, Metrics: o.termMetrics,
 		CAChanged: p.certs.CAChanged, CheckLeader: p.local.Readiness.CheckLeader, Paused: sitePower.Paused, Fatal: p.fatal, Log: p.local.Log,
 		NodeLiveness: &controllers.NodeLiveness{LastHeartbeat: collector.LastHeartbeat, Refresh: collector.Refresh, MayBeRunning: reachability.MayBeRunning},
-		Power: func() controllers.PowerConfig {
-			return controllers.PowerConfig{ClusterID: p.local.Raft.ClusterID(), NodeTarget: p.local.NodeTarget, Peers: members.Peers, Voters: members.Voters, LockPeer: hostPower.LockPeer, Ceph: storage}
+		FeatureControllers: func() ([]controllers.FeatureController, error) {
+			scaling, err := autoscaler.Config(p.local, predictor, fencer)
+			if err != nil {
+				return nil, err
+			}
+			return powercontrollers.List(powercontrollers.Config{
+				ClusterID: p.local.Raft.ClusterID(), NodeTarget: p.local.NodeTarget, Peers: members.Peers, Voters: members.Voters,
+				LockPeer: hostPower.LockPeer, Ceph: storage, Autoscaler: scaling,
+			}), nil
 		},
-		Autoscaler:           func() (controllers.AutoscalerConfig, error) { return autoscaler.Config(p.local, predictor, fencer) },
 		MayChangeDefaultPool: func(ctx context.Context) bool { return p.addresses.MajorityAcceptsPool(ctx, p.local.Raft) },
 		NewTasks:             func() []*leader.Task { return leader.NewTasks(p.features) },
 	}

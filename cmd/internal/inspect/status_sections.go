@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 )
 
 // printRestores prints the effects of restores: test restore mode, split brains, and data that was set aside.
@@ -50,7 +50,7 @@ func PrintPeers(w io.Writer, peers []peer.PeerStatus) error {
 }
 
 // printSnapshots prints the newest snapshot and the last verification for each backup location.
-func printSnapshots(out io.Writer, places []snapshot.PlaceStatus) {
+func printSnapshots(out io.Writer, places []snapshotapi.PlaceStatus) {
 	if len(places) > 0 {
 		fmt.Fprintln(out)
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/timeapi"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
@@ -24,8 +25,8 @@ func runTimeSync(ctx context.Context, n *feature.Node) {
 		return
 	}
 	host := timesync.Local()
-	host.Watch(ctx, func() (*timesync.Settings, error) {
+	host.Watch(ctx, func() (*timeapi.Settings, error) {
 		settings, _ := n.Feed.Settings()
 		return settings.Time, nil
-	}, func(s *timesync.Settings) error { return host.Reconcile(ctx, s, n.Log) }, n.Log)
+	}, func(s *timeapi.Settings) error { return host.Reconcile(ctx, s, n.Log) }, n.Log)
 }

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/features/backup/destination/destinationtest"
-	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
@@ -55,7 +55,7 @@ func startMinIO(t *testing.T, disk string) peer.Config {
 	server.Stderr, server.SysProcAttr = t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
-	config := peer.Config{BackupS3: snapshot.S3Config{
+	config := peer.Config{BackupS3: snapshotapi.S3Config{
 		Endpoint: "http://" + l.Addr().String(), Bucket: "backups", Prefix: "site/", AccessKeyFile: secretFile, SecretKeyFile: secretFile,
 	}}
 	poll.UntilNoError(t, time.Minute, "MinIO serves the bucket", func() error {
@@ -114,5 +114,5 @@ func startOpenSSH(t *testing.T, disk string) (_ peer.Config, disconnect func()) 
 		disconnect()
 		servers.Wait()
 	})
-	return peer.Config{BackupSSH: snapshot.SSHConfig{Address: l.Addr().String(), User: user, Directory: disk, KeyFile: key, HostKey: string(public)}}, disconnect
+	return peer.Config{BackupSSH: snapshotapi.SSHConfig{Address: l.Addr().String(), User: user, Directory: disk, KeyFile: key, HostKey: string(public)}}, disconnect
 }

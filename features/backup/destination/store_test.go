@@ -21,9 +21,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/features/backup/destination/destinationtest"
-	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -191,8 +191,8 @@ func TestOpen_NamesTheWrongSetting(t *testing.T) {
 	defer server.Close()
 	missing := t.TempDir() + "/missing"
 	for setting, s := range map[string]sitebackup.ObjectStore{
-		"backupS3.accessKeyFile": open(t, peer.Config{BackupS3: snapshot.S3Config{Endpoint: server.URL, AccessKeyFile: missing}}),
-		"backupSSH.keyFile":      open(t, peer.Config{BackupSSH: snapshot.SSHConfig{Address: server.Listener.Addr().String(), KeyFile: missing}}),
+		"backupS3.accessKeyFile": open(t, peer.Config{BackupS3: snapshotapi.S3Config{Endpoint: server.URL, AccessKeyFile: missing}}),
+		"backupSSH.keyFile":      open(t, peer.Config{BackupSSH: snapshotapi.SSHConfig{Address: server.Listener.Addr().String(), KeyFile: missing}}),
 		"backupDirectory":        remote(t, nil),
 	} {
 		_, err := get(t, s, sitebackup.MarkerObject, 0, 0)

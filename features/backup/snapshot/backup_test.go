@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/backup/storageclient"
 	"github.com/tripod-cluster/tripod/store"
@@ -55,7 +56,7 @@ const (
 	other = "00000000000000b2"
 )
 
-func names(fs []File) (out []string) {
+func names(fs []snapshotapi.File) (out []string) {
 	for _, f := range fs {
 		out = append(out, f.Name)
 	}
@@ -64,15 +65,15 @@ func names(fs []File) (out []string) {
 
 func TestNames(t *testing.T) {
 	for cluster, want := range map[string]string{"": "auto-20261130T050000Z-r42.db", one: "auto-20261130T050000Z-r42-c00000000000000a1.db"} {
-		name := FileName(Auto, at(5).In(time.FixedZone("x", 3600)), 42, cluster)
+		name := FileName(snapshotapi.Auto, at(5).In(time.FixedZone("x", 3600)), 42, cluster)
 		if name != want {
 			t.Error(name)
 		}
-		if f, ok := ParseName(name); !ok || f != (File{Name: name, Kind: Auto, Taken: at(5), Revision: 42, Cluster: cluster}) {
+		if f, ok := ParseName(name); !ok || f != (snapshotapi.File{Name: name, Kind: snapshotapi.Auto, Taken: at(5), Revision: 42, Cluster: cluster}) {
 			t.Errorf("%+v", f)
 		}
 	}
-	name := FileName(Auto, at(5), 42, one)
+	name := FileName(snapshotapi.Auto, at(5), 42, one)
 	for _, bad := range []string{"", "x.db", name + ".tmp", tmpPrefix + name, "auto-20261330T050000Z-r42.db", "auto-20261130T050000Z-r.db", "auto-20261130T050000Z-r4-cab.db", "../" + name} {
 		if _, ok := ParseName(bad); ok {
 			t.Errorf("%q is a snapshot", bad)
@@ -83,18 +84,18 @@ func TestNames(t *testing.T) {
 // Only what the schedule of the same cluster took is ever deleted, the oldest first.
 func TestPrune(t *testing.T) {
 	d := directory{path: t.TempDir(), owners: &Owners{}}
-	kept := []string{FileName(Manual, at(0), 1, one), FileName(Auto, at(0), 1, other), FileName(Auto, at(1), 2, ""), "notes.txt"}
+	kept := []string{FileName(snapshotapi.Manual, at(0), 1, one), FileName(snapshotapi.Auto, at(0), 1, other), FileName(snapshotapi.Auto, at(1), 2, ""), "notes.txt"}
 	touch(t, d.path, kept...)
 	for h := range 6 {
-		touch(t, d.path, FileName(Auto, at(h), int64(h), one))
+		touch(t, d.path, FileName(snapshotapi.Auto, at(h), int64(h), one))
 	}
-	if err := d.prune(one, 2, File{}); err != nil {
+	if err := d.prune(one, 2, snapshotapi.File{}); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := inDirectory(t, d.path), append(kept, FileName(Auto, at(5), 5, one), FileName(Auto, at(4), 4, one)); !sameNames(got, want) {
+	if got, want := inDirectory(t, d.path), append(kept, FileName(snapshotapi.Auto, at(5), 5, one), FileName(snapshotapi.Auto, at(4), 4, one)); !sameNames(got, want) {
 		t.Errorf("left: %v; want %v", got, want)
 	}
-	if err := d.prune("", 1, File{}); err != nil || len(inDirectory(t, d.path)) != len(kept)+2 {
+	if err := d.prune("", 1, snapshotapi.File{}); err != nil || len(inDirectory(t, d.path)) != len(kept)+2 {
 		t.Errorf("a peer that knows no cluster deleted something: %v, %v", inDirectory(t, d.path), err)
 	}
 }
@@ -117,9 +118,9 @@ func sameNames(a, b []string) bool {
 
 func TestOlderOnesMakeRoom(t *testing.T) {
 	d := directory{path: t.TempDir(), owners: &Owners{}}
-	touch(t, d.path, FileName(Auto, at(0), 1, other))
+	touch(t, d.path, FileName(snapshotapi.Auto, at(0), 1, other))
 	for h := range 4 {
-		touch(t, d.path, FileName(Auto, at(h), int64(h), one))
+		touch(t, d.path, FileName(snapshotapi.Auto, at(h), int64(h), one))
 	}
 	free := int64(reservedDiskBytes)
 	if err := d.ensureSpace(one, 100, func(string) (int64, error) { free += 60; return free, nil }); err != nil {
@@ -137,8 +138,8 @@ func TestOlderOnesMakeRoom(t *testing.T) {
 func TestSaveIsWhole(t *testing.T) {
 	d := directory{path: filepath.Join(t.TempDir(), "snapshots"), peerID: "p1", owners: &Owners{}}
 	s := sample(t, 3)
-	f, err := d.save(Manual, s, etcddb.Origin{Taken: at(1), Program: "x", Cluster: 0xa1})
-	if err != nil || f.Revision != 4 || f.Kind != Manual || f.Bytes == 0 || f.Cluster != one {
+	f, err := d.save(snapshotapi.Manual, s, etcddb.Origin{Taken: at(1), Program: "x", Cluster: 0xa1})
+	if err != nil || f.Revision != 4 || f.Kind != snapshotapi.Manual || f.Bytes == 0 || f.Cluster != one {
 		t.Fatalf("%+v, %v", f, err)
 	}
 	if _, info, err := etcddb.Read(filepath.Join(d.path, f.Name), etcddb.Options{}); err != nil || info.Revision != 4 || info.Origin.Program != "x" {
@@ -152,7 +153,7 @@ func TestSaveIsWhole(t *testing.T) {
 	if err := os.Chtimes(filepath.Join(d.path, dead), long, long); err != nil {
 		t.Fatal(err)
 	}
-	g, err := d.save(Manual, s, etcddb.Origin{Taken: at(2)})
+	g, err := d.save(snapshotapi.Manual, s, etcddb.Origin{Taken: at(2)})
 	if err := errors.Join(err, d.prune(one, 1, g)); err != nil {
 		t.Error(err)
 	}
@@ -177,7 +178,7 @@ func (p *place) Put(_ context.Context, path string, _ func()) error {
 	}
 	return p.err
 }
-func (p *place) List(context.Context) (out []File, err error) {
+func (p *place) List(context.Context) (out []snapshotapi.File, err error) {
 	for n := range p.have {
 		if f, ok := ParseName(n); ok {
 			out = append(out, f)
@@ -281,7 +282,7 @@ func TestNoneOnAScheduleThatIsOff(t *testing.T) {
 		if st := s.Status(); st[0].Late || st[0].Count != 0 {
 			t.Errorf("%+v", st)
 		}
-		if f, err := s.Save(Manual); err != nil || f.Kind != Manual {
+		if f, err := s.Save(snapshotapi.Manual); err != nil || f.Kind != snapshotapi.Manual {
 			t.Errorf("%+v, %v", f, err)
 		}
 	})
@@ -289,7 +290,7 @@ func TestNoneOnAScheduleThatIsOff(t *testing.T) {
 
 func TestFetch(t *testing.T) {
 	dir, tmp := t.TempDir(), t.TempDir()
-	name := FileName(Auto, at(1), 7, one)
+	name := FileName(snapshotapi.Auto, at(1), 7, one)
 	touch(t, dir, name, "copy.db")
 	far := &place{have: map[string]bool{}}
 	all := []Destination{far}

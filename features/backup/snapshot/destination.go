@@ -10,6 +10,10 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 )
 
 // Destination is a place on another machine that keeps copies of snapshots. Errors
@@ -23,7 +27,7 @@ type Destination interface {
 	// Sweep removes copies that broke off and that nobody will finish, see partial.dead.
 	Sweep(ctx context.Context, cluster string, now time.Time) error
 	// List returns the snapshots there, in no order; what is not a snapshot is left out.
-	List(ctx context.Context) ([]File, error)
+	List(ctx context.Context) ([]snapshotapi.File, error)
 	// Get writes one to w.
 	Get(ctx context.Context, name string, w io.Writer) error
 	// Look calls f with one of size bytes, for reading a few parts of it.
@@ -59,7 +63,7 @@ func (t told) Write(p []byte) (int, error) {
 
 // pruneAt deletes the snapshots at d that the schedule of a cluster has taken, beyond the
 // latest keep, but not the one that was copied just now. It returns what is left.
-func pruneAt(ctx context.Context, d Destination, owners *Owners, cluster string, keep int, just string) ([]File, error) {
+func pruneAt(ctx context.Context, d Destination, owners *Owners, cluster string, keep int, just string) ([]snapshotapi.File, error) {
 	all, err := d.List(ctx)
 	if err != nil {
 		return nil, err
@@ -68,8 +72,8 @@ func pruneAt(ctx context.Context, d Destination, owners *Owners, cluster string,
 	own := filterByCluster(cluster, all)
 	var now time.Time // there
 	for _, f := range all {
-		if f.stored.After(now) {
-			now = f.stored
+		if f.Stored.After(now) {
+			now = f.Stored
 		}
 	}
 	old := surplus(own, keep, just)
@@ -78,7 +82,7 @@ func pruneAt(ctx context.Context, d Destination, owners *Owners, cluster string,
 			return nil, err
 		}
 	}
-	return slices.DeleteFunc(own, func(f File) bool { return slices.Contains(old, f) }), d.Sweep(ctx, cluster, now)
+	return slices.DeleteFunc(own, func(f snapshotapi.File) bool { return slices.Contains(old, f) }), d.Sweep(ctx, cluster, now)
 }
 
 // Fetch makes a snapshot available as a file: ref is a path, the name of one in dir, or
@@ -135,4 +139,16 @@ func forgotten(tmp, fresh string) error {
 // fetch writes a snapshot to a new file, and calls moved as bytes come.
 func fetch(ctx context.Context, d Destination, name, path string, moved func()) error {
 	return Download(path, func(w io.Writer) error { return d.Get(ctx, name, told{w, moved}) })
+}
+
+// Destinations returns the configured places on other machines.
+func Destinations(c *peer.Config) []Destination {
+	var out []Destination
+	if c.SnapshotS3.Set() {
+		out = append(out, NewS3(c.SnapshotS3))
+	}
+	if c.SnapshotSSH.Set() {
+		out = append(out, NewSSH(c.SnapshotSSH))
+	}
+	return out
 }

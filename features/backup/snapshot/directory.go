@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/store"
@@ -31,7 +32,7 @@ type directory struct {
 }
 
 // list returns the snapshots, newest first, with their Cluster resolved.
-func (d directory) list() ([]File, error) {
+func (d directory) list() ([]snapshotapi.File, error) {
 	all, err := List(d.path)
 	d.owners.ResolveIn(context.Background(), d.path, all)
 	return all, err
@@ -39,39 +40,39 @@ func (d directory) list() ([]File, error) {
 
 // save writes a snapshot of s, creating the directory if needed, and returns its name and size. If the disk is full,
 // save deletes this cluster's scheduled snapshots except the newest.
-func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error) {
+func (d directory) save(kind snapshotapi.Kind, s *store.Store, o etcddb.Origin) (snapshotapi.File, error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
-		return File{}, fmt.Errorf("create the snapshot directory: %w", err)
+		return snapshotapi.File{}, fmt.Errorf("create the snapshot directory: %w", err)
 	}
 	ownPrefix := tmpPrefix + d.peerID + "-"
 	if err := d.removePartialFiles(func(name string, _ time.Time) bool { return strings.HasPrefix(name, ownPrefix) }); err != nil {
-		return File{}, err
+		return snapshotapi.File{}, err
 	}
 	sn := etcddb.Capture(s)
 	defer sn.Close()
 	cluster := ClusterName(o.Cluster)
 	if err := d.ensureSpace(cluster, sn.Size()+sn.Size()/4, freeBytes); err != nil {
-		return File{}, err
+		return snapshotapi.File{}, err
 	}
 	name := FileName(kind, o.Taken, sn.Revision(), cluster)
 	// Each manual snapshot needs a file of its own, because the operator may move it.
-	for kind == Manual && d.contains(name) {
+	for kind == snapshotapi.Manual && d.contains(name) {
 		o.Taken = o.Taken.Add(time.Second)
 		name = FileName(kind, o.Taken, sn.Revision(), cluster)
 	}
 	tmp, path := filepath.Join(d.path, ownPrefix+name), filepath.Join(d.path, name)
 	if err := etcddb.Write(tmp, sn, o); err != nil {
-		return File{}, err
+		return snapshotapi.File{}, err
 	}
 	if err := atomicfile.Rename(tmp, path); err != nil {
-		return File{}, fmt.Errorf("finish the snapshot: %w", err)
+		return snapshotapi.File{}, fmt.Errorf("finish the snapshot: %w", err)
 	}
 	f, _ := ParseName(name)
 	fi, err := os.Stat(path)
 	if err != nil {
-		return File{}, fmt.Errorf("finish the snapshot: %w", err)
+		return snapshotapi.File{}, fmt.Errorf("finish the snapshot: %w", err)
 	}
-	f.Bytes, f.stored = fi.Size(), fi.ModTime()
+	f.Bytes, f.Stored = fi.Size(), fi.ModTime()
 	return f, nil
 }
 
@@ -128,10 +129,10 @@ func (d directory) ensureSpace(cluster string, need int64, free func(string) (in
 }
 
 // unprunedUsageHint describes the space used by snapshots that are never deleted automatically.
-func unprunedUsageHint(cluster string, all []File) string {
+func unprunedUsageHint(cluster string, all []snapshotapi.File) string {
 	n, bytes := 0, int64(0)
 	for _, f := range all {
-		if f.Kind == Manual || cluster == "" || f.Cluster != cluster {
+		if f.Kind == snapshotapi.Manual || cluster == "" || f.Cluster != cluster {
 			n, bytes = n+1, bytes+f.Bytes
 		}
 	}
@@ -151,7 +152,7 @@ func freeBytes(dir string) (int64, error) {
 
 // prune deletes abandoned partial files and all but the latest keep scheduled snapshots of a cluster. It never deletes
 // the snapshot that was just saved.
-func (d directory) prune(cluster string, keep int, saved File) error {
+func (d directory) prune(cluster string, keep int, saved snapshotapi.File) error {
 	all, err := d.list()
 	if err != nil {
 		return err
@@ -162,5 +163,5 @@ func (d directory) prune(cluster string, keep int, saved File) error {
 		}
 	}
 	// Modification times are comparable across peers, because one clock stamps all files of a file system.
-	return d.removePartialFiles(func(_ string, written time.Time) bool { return saved.stored.Sub(written) > partialFileMaxAge })
+	return d.removePartialFiles(func(_ string, written time.Time) bool { return saved.Stored.Sub(written) > partialFileMaxAge })
 }

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -46,7 +47,7 @@ func TestSave_OmitsUnencryptedHistoryAfterHardening(t *testing.T) {
 			check(s.Apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(deleted)}}).Err)
 
 			d := directory{path: t.TempDir()}
-			file, err := d.save(Manual, s, etcddb.Origin{Taken: time.Now()})
+			file, err := d.save(snapshotapi.Manual, s, etcddb.Origin{Taken: time.Now()})
 			check(err)
 			path := filepath.Join(d.path, file.Name)
 			content, err := os.ReadFile(path)

@@ -3,13 +3,14 @@ package snapshot
 import (
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 )
 
 func TestSave_ManualSnapshotsOfOneSecondHaveSeparateFiles(t *testing.T) {
 	dir, state := directory{path: t.TempDir(), owners: &Owners{}}, sample(t, 1)
 	for range 3 {
-		if _, err := dir.save(Manual, state, etcddb.Origin{Taken: at(1)}); err != nil {
+		if _, err := dir.save(snapshotapi.Manual, state, etcddb.Origin{Taken: at(1)}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -10,31 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 )
-
-// Kind says why a snapshot was taken. Only those of the schedule are ever deleted.
-type Kind string
-
-const (
-	// Auto was taken by the schedule.
-	Auto Kind = "auto"
-	// Manual was asked for.
-	Manual Kind = "manual"
-)
-
-// File is a snapshot by its name: KIND-TIME-rREVISION-cCLUSTER.db.
-type File struct {
-	Name     string    `json:"name"`
-	Kind     Kind      `json:"kind"`
-	Taken    time.Time `json:"taken"` // to the second, UTC
-	Revision int64     `json:"revision"`
-	// Cluster is the ID of the one that it is of, as ClusterName has it. Names that were
-	// given before there were IDs in them say nothing: see Owners.
-	Cluster string `json:"cluster,omitempty"`
-	Bytes   int64  `json:"bytes"`
-
-	stored time.Time // when it was written, by the clock of the place where it is
-}
 
 const (
 	timeFormat = "20060102T150405Z"
@@ -53,7 +31,7 @@ func ClusterName(id uint64) string {
 }
 
 // FileName names a snapshot of a cluster, which may be empty.
-func FileName(kind Kind, taken time.Time, revision int64, cluster string) string {
+func FileName(kind snapshotapi.Kind, taken time.Time, revision int64, cluster string) string {
 	if cluster != "" {
 		cluster = "-c" + cluster
 	}
@@ -61,23 +39,23 @@ func FileName(kind Kind, taken time.Time, revision int64, cluster string) string
 }
 
 // ParseName reads what FileName gave; false for any other name.
-func ParseName(name string) (File, bool) {
+func ParseName(name string) (snapshotapi.File, bool) {
 	m := namePattern.FindStringSubmatch(name)
 	if m == nil {
-		return File{}, false
+		return snapshotapi.File{}, false
 	}
 	taken, err := time.Parse(timeFormat, m[2])
 	rev, rerr := strconv.ParseInt(m[3], 10, 64)
-	return File{Name: name, Kind: Kind(m[1]), Taken: taken, Revision: rev, Cluster: m[4]}, err == nil && rerr == nil
+	return snapshotapi.File{Name: name, Kind: snapshotapi.Kind(m[1]), Taken: taken, Revision: rev, Cluster: m[4]}, err == nil && rerr == nil
 }
 
 // newestFirst orders snapshots.
-func newestFirst(a, b File) int {
+func newestFirst(a, b snapshotapi.File) int {
 	return cmp.Or(b.Taken.Compare(a.Taken), cmp.Compare(b.Revision, a.Revision), cmp.Compare(a.Name, b.Name))
 }
 
 // List returns the snapshots in dir, newest first; none when it does not exist.
-func List(dir string) ([]File, error) {
+func List(dir string) ([]snapshotapi.File, error) {
 	ents, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -85,7 +63,7 @@ func List(dir string) ([]File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the snapshots: %w", err)
 	}
-	var out []File
+	var out []snapshotapi.File
 	for _, e := range ents {
 		f, ok := ParseName(e.Name())
 		if !ok || !e.Type().IsRegular() {
@@ -98,7 +76,7 @@ func List(dir string) ([]File, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list the snapshots: %w", err)
 		}
-		f.Bytes, f.stored = fi.Size(), fi.ModTime()
+		f.Bytes, f.Stored = fi.Size(), fi.ModTime()
 		out = append(out, f)
 	}
 	slices.SortFunc(out, newestFirst)
@@ -107,15 +85,15 @@ func List(dir string) ([]File, error) {
 
 // latestFirst orders the snapshots of one cluster by its revision, which never goes back,
 // whatever the clocks did that dated them.
-func latestFirst(a, b File) int {
+func latestFirst(a, b snapshotapi.File) int {
 	return cmp.Or(cmp.Compare(b.Revision, a.Revision), newestFirst(a, b))
 }
 
 // surplus returns those of one cluster's snapshots that the schedule took, beyond the
 // latest keep, the latest first. The one that was taken just now, by its name, is none.
-func surplus(own []File, keep int, just string) []File {
-	autos := slices.DeleteFunc(slices.Clone(own), func(f File) bool { return f.Kind != Auto })
-	slices.SortFunc(autos, func(a, b File) int {
+func surplus(own []snapshotapi.File, keep int, just string) []snapshotapi.File {
+	autos := slices.DeleteFunc(slices.Clone(own), func(f snapshotapi.File) bool { return f.Kind != snapshotapi.Auto })
+	slices.SortFunc(autos, func(a, b snapshotapi.File) int {
 		switch just {
 		case a.Name:
 			return -1
@@ -132,9 +110,9 @@ const skew = 5 * time.Minute
 
 // ahead returns the latest date of the schedule's snapshots that is in the future of the
 // host's time; zero when there is none.
-func ahead(host time.Time, own []File) (latest time.Time) {
+func ahead(host time.Time, own []snapshotapi.File) (latest time.Time) {
 	for _, f := range own {
-		if f.Kind == Auto && f.Taken.Sub(host) > skew && f.Taken.After(latest) {
+		if f.Kind == snapshotapi.Auto && f.Taken.Sub(host) > skew && f.Taken.After(latest) {
 			latest = f.Taken
 		}
 	}

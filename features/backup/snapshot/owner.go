@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -30,14 +31,14 @@ type readAtFunc func(ctx context.Context, name string, f func(r io.ReaderAt, siz
 
 // resolveClusters fills in the missing Cluster of files, oldest first. It stays empty for files that are unreadable or name no
 // cluster.
-func (o *Owners) resolveClusters(ctx context.Context, location string, files []File, readAt readAtFunc) {
-	var unresolved []*File
+func (o *Owners) resolveClusters(ctx context.Context, location string, files []snapshotapi.File, readAt readAtFunc) {
+	var unresolved []*snapshotapi.File
 	for i := range files {
 		if files[i].Cluster == "" {
 			unresolved = append(unresolved, &files[i])
 		}
 	}
-	slices.SortFunc(unresolved, func(a, b *File) int { return newestFirst(*b, *a) })
+	slices.SortFunc(unresolved, func(a, b *snapshotapi.File) int { return newestFirst(*b, *a) })
 	reads := 0
 	for _, f := range unresolved {
 		key := fmt.Sprint(location, "/", f.Name, "/", f.Bytes)
@@ -66,7 +67,7 @@ func (o *Owners) resolveClusters(ctx context.Context, location string, files []F
 }
 
 // ResolveIn fills in the missing Cluster of files, which List returned for the local directory dir.
-func (o *Owners) ResolveIn(ctx context.Context, dir string, files []File) {
+func (o *Owners) ResolveIn(ctx context.Context, dir string, files []snapshotapi.File) {
 	o.resolveClusters(ctx, dir, files, func(_ context.Context, name string, f func(io.ReaderAt, int64) error) error {
 		file, err := os.Open(filepath.Join(dir, name))
 		if err != nil {
@@ -82,11 +83,11 @@ func (o *Owners) ResolveIn(ctx context.Context, dir string, files []File) {
 }
 
 // ResolveAt fills in the missing Cluster of files, which d.List returned.
-func (o *Owners) ResolveAt(ctx context.Context, d Destination, files []File) {
+func (o *Owners) ResolveAt(ctx context.Context, d Destination, files []snapshotapi.File) {
 	o.resolveClusters(ctx, d.Name(), files, d.Look)
 }
 
 // filterByCluster returns the snapshots of a cluster, or none if cluster is empty.
-func filterByCluster(cluster string, all []File) []File {
-	return slices.DeleteFunc(slices.Clone(all), func(f File) bool { return cluster == "" || f.Cluster != cluster })
+func filterByCluster(cluster string, all []snapshotapi.File) []snapshotapi.File {
+	return slices.DeleteFunc(slices.Clone(all), func(f snapshotapi.File) bool { return cluster == "" || f.Cluster != cluster })
 }

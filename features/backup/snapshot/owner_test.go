@@ -10,13 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
 
 // writeLegacySnapshot writes a snapshot whose file name has no cluster ID, as the first release did, and returns the
 // name.
-func writeLegacySnapshot(t *testing.T, dir string, s *store.Store, kind Kind, taken time.Time, cluster uint64) string {
+func writeLegacySnapshot(t *testing.T, dir string, s *store.Store, kind snapshotapi.Kind, taken time.Time, cluster uint64) string {
 	t.Helper()
 	sn := s.Snapshot()
 	defer sn.Close()
@@ -84,28 +85,28 @@ func TestPrune_KeepsOtherClustersSnapshots(t *testing.T) {
 	}
 	var theirs []string // snapshots that the second cluster must not prune
 	for h := range 3 {
-		f, err := directory{path: dir, owners: &Owners{}}.save(Auto, s, etcddb.Origin{Taken: at(h), Cluster: first})
+		f, err := directory{path: dir, owners: &Owners{}}.save(snapshotapi.Auto, s, etcddb.Origin{Taken: at(h), Cluster: first})
 		if err != nil {
 			t.Fatal(err)
 		}
-		theirs = append(theirs, f.Name, writeLegacySnapshot(t, dir, s, Auto, at(h+3), first))
+		theirs = append(theirs, f.Name, writeLegacySnapshot(t, dir, s, snapshotapi.Auto, at(h+3), first))
 	}
-	theirs = append(theirs, writeLegacySnapshot(t, dir, s, Auto, at(7), 0), writeLegacySnapshot(t, dir, s, Manual, at(8), second))
-	damaged := FileName(Auto, at(9), 1, "")
+	theirs = append(theirs, writeLegacySnapshot(t, dir, s, snapshotapi.Auto, at(7), 0), writeLegacySnapshot(t, dir, s, snapshotapi.Manual, at(8), second))
+	damaged := FileName(snapshotapi.Auto, at(9), 1, "")
 	touch(t, dir, damaged)
 	theirs = append(theirs, damaged)
 	for _, n := range theirs {
 		put(n)
 	}
 	for h := range 3 { // snapshots of the second cluster with legacy names
-		put(writeLegacySnapshot(t, dir, s, Auto, at(10+h), second))
+		put(writeLegacySnapshot(t, dir, s, snapshotapi.Auto, at(10+h), second))
 	}
 
 	runScheduleOnce(t, dir, second, 2, s, s3, ssh)
-	check := func(place string, all []File, err error) {
+	check := func(place string, all []snapshotapi.File, err error) {
 		t.Helper()
 		// The new snapshot and the newest legacy snapshot remain.
-		if want := append([]string{FileName(Auto, at(12), 4, "")}, theirs...); err != nil || len(all) != len(want)+1 || !containsAll(names(all), want) {
+		if want := append([]string{FileName(snapshotapi.Auto, at(12), 4, "")}, theirs...); err != nil || len(all) != len(want)+1 || !containsAll(names(all), want) {
 			t.Errorf("%s: %v, %v; want one more than %v", place, names(all), err, want)
 		}
 	}
@@ -133,13 +134,13 @@ func containsAll(have, want []string) bool {
 // A file that cannot be opened is read again later. A damaged file is not.
 func TestOwners_RetriesAndCaches(t *testing.T) {
 	dir := t.TempDir()
-	name := writeLegacySnapshot(t, dir, sample(t, 1), Auto, at(1), 0xa1)
-	touch(t, dir, FileName(Auto, at(2), 1, ""))
+	name := writeLegacySnapshot(t, dir, sample(t, 1), snapshotapi.Auto, at(1), 0xa1)
+	touch(t, dir, FileName(snapshotapi.Auto, at(2), 1, ""))
 	var o Owners
 	if err := os.Rename(filepath.Join(dir, name), filepath.Join(dir, "away")); err != nil {
 		t.Fatal(err)
 	}
-	files := []File{{Name: name}, {Name: FileName(Auto, at(2), 1, "")}}
+	files := []snapshotapi.File{{Name: name}, {Name: FileName(snapshotapi.Auto, at(2), 1, "")}}
 	o.ResolveIn(t.Context(), dir, files)
 	if files[0].Cluster != "" || files[1].Cluster != "" {
 		t.Errorf("got %+v, want no cluster for either file", files)

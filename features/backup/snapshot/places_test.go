@@ -21,6 +21,7 @@ import (
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 )
 
@@ -35,7 +36,7 @@ func exercise(t *testing.T, d Destination) {
 	s := sample(t, 20000)
 	var paths []string
 	for h := range 3 {
-		f, err := local.save(Auto, s, etcddb.Origin{Taken: at(h), Cluster: 0xa1})
+		f, err := local.save(snapshotapi.Auto, s, etcddb.Origin{Taken: at(h), Cluster: 0xa1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +69,7 @@ func exercise(t *testing.T, d Destination) {
 	if err := d.Get(ctx, name, &got); err != nil || !bytes.Equal(got.Bytes(), want) {
 		t.Errorf("%d bytes, %v", got.Len(), err)
 	}
-	if err := d.Get(ctx, FileName(Auto, at(9), 9, one), &got); err == nil {
+	if err := d.Get(ctx, FileName(snapshotapi.Auto, at(9), 9, one), &got); err == nil {
 		t.Error("one that is not there was read")
 	}
 	if err := d.Put(ctx, filepath.Join(dir, "none"), still); err == nil {
@@ -86,7 +87,7 @@ func write(t *testing.T, name string, content []byte) string {
 }
 
 // s3At is a bucket of an S3 server that ends with the test.
-func s3At(t *testing.T) S3Config {
+func s3At(t *testing.T) snapshotapi.S3Config {
 	t.Helper()
 	backend := s3mem.New()
 	if err := backend.CreateBucket("snapshots"); err != nil {
@@ -95,7 +96,7 @@ func s3At(t *testing.T) S3Config {
 	srv := httptest.NewTLSServer(gofakes3.New(backend).Server())
 	t.Cleanup(srv.Close)
 	ca := write(t, "ca.crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw}))
-	cfg := S3Config{Endpoint: srv.URL, Bucket: "snapshots", Prefix: "a/", Region: "us-east-1", CAFile: ca,
+	cfg := snapshotapi.S3Config{Endpoint: srv.URL, Bucket: "snapshots", Prefix: "a/", Region: "us-east-1", CAFile: ca,
 		AccessKeyFile: write(t, "access", []byte("AKIA\n")), SecretKeyFile: write(t, "secret", []byte("hush\n"))}
 	if err := cfg.Validate(); err != nil {
 		t.Fatal(err)
@@ -123,7 +124,7 @@ func TestS3(t *testing.T) {
 	if _, err := NewS3(other).List(ctx); err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("an unknown authority: %v", err)
 	}
-	for want, c := range map[string]S3Config{
+	for want, c := range map[string]snapshotapi.S3Config{
 		"endpoint":                         {Endpoint: "s3.example.org", Bucket: "b"},
 		"bucket":                           {Endpoint: "https://s3.example.org"},
 		"KeyFile: a value is required":     {Endpoint: "https://s3.example.org", Bucket: "b"},
@@ -227,13 +228,13 @@ func serveSSH(raw net.Conn, cfg *ssh.ServerConfig) {
 }
 
 // sshAt is a directory of a host that ends with the test.
-func sshAt(t *testing.T) SSHConfig { return sshBreaking(t, &atomic.Int64{}) }
+func sshAt(t *testing.T) snapshotapi.SSHConfig { return sshBreaking(t, &atomic.Int64{}) }
 
-func sshBreaking(t *testing.T, breakAfter *atomic.Int64) SSHConfig {
+func sshBreaking(t *testing.T, breakAfter *atomic.Int64) snapshotapi.SSHConfig {
 	t.Helper()
 	host, _ := newKey(t)
 	user, pem := newKey(t)
-	cfg := SSHConfig{Address: sshd(t, host, user.PublicKey(), breakAfter), User: "backup", Directory: t.TempDir(), KeyFile: write(t, "key", pem),
+	cfg := snapshotapi.SSHConfig{Address: sshd(t, host, user.PublicKey(), breakAfter), User: "backup", Directory: t.TempDir(), KeyFile: write(t, "key", pem),
 		HostKey: strings.TrimSpace(string(ssh.MarshalAuthorizedKey(host.PublicKey())))}
 	if err := cfg.Validate(); err != nil {
 		t.Fatal(err)
@@ -265,10 +266,10 @@ func TestSSH(t *testing.T) {
 	if _, err := NewSSH(cfg).List(ended); !errors.Is(err, context.Canceled) {
 		t.Errorf("ended: %v", err)
 	}
-	good := SSHConfig{Address: "h", User: "u", Directory: "/d", KeyFile: "/k", HostKey: cfg.HostKey}
-	for want, change := range map[string]func(*SSHConfig){
-		"address": func(c *SSHConfig) { c.Address = "" }, "user": func(c *SSHConfig) { c.User = "" }, "directory": func(c *SSHConfig) { c.Directory = "d" },
-		"hostKey": func(c *SSHConfig) { c.HostKey = "x" }, "keyFile": func(c *SSHConfig) { c.KeyFile = "" },
+	good := snapshotapi.SSHConfig{Address: "h", User: "u", Directory: "/d", KeyFile: "/k", HostKey: cfg.HostKey}
+	for want, change := range map[string]func(*snapshotapi.SSHConfig){
+		"address": func(c *snapshotapi.SSHConfig) { c.Address = "" }, "user": func(c *snapshotapi.SSHConfig) { c.User = "" }, "directory": func(c *snapshotapi.SSHConfig) { c.Directory = "d" },
+		"hostKey": func(c *snapshotapi.SSHConfig) { c.HostKey = "x" }, "keyFile": func(c *snapshotapi.SSHConfig) { c.KeyFile = "" },
 	} {
 		c := good
 		change(&c)

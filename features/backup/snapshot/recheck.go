@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 )
 
 const (
@@ -19,31 +21,6 @@ const (
 	// recheckRetryDelay is the delay after a failed verification.
 	recheckRetryDelay = time.Hour
 )
-
-// Check is the result of reading back the newest snapshot at a location, as a restore would.
-type Check struct {
-	Name string    `json:"name"`
-	At   time.Time `json:"at"` // according to the host's clock
-	Keys int64     `json:"keys,omitempty"`
-	// Unreadable is how many objects are encrypted by keys that this peer does not have.
-	Unreadable int64 `json:"unreadable,omitempty"`
-	// Sealed reports whether the snapshot contains the cluster's encrypted CAs.
-	Sealed bool   `json:"sealed,omitempty"`
-	Error  string `json:"error,omitempty"` // why it could not be read
-}
-
-// problem returns an error if the result needs an operator's attention.
-func (c *Check) problem(location string) error {
-	switch {
-	case c == nil:
-		return nil
-	case c.Error != "":
-		return fmt.Errorf("the newest snapshot (%s) could not be read back for verification: %s", location, c.Error)
-	case c.Unreadable > 0:
-		return fmt.Errorf("%d objects in the snapshot %s (%s) are encrypted by keys that this host does not have: run `controld snapshot verify` for details", c.Unreadable, c.Name, location)
-	}
-	return nil
-}
 
 // recheckLoop verifies the newest snapshot at each location shortly after startup and then weekly. Only the peer that
 // uploads checks the remote destinations.
@@ -59,12 +36,12 @@ func (s *Schedule) recheckLoop(ctx context.Context) {
 		if time.Since(s.began) < firstRecheckDelay {
 			continue
 		}
-		s.verifyNewestIfDue(ctx, Local, func(context.Context) ([]File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
+		s.verifyNewestIfDue(ctx, Local, func(context.Context) ([]snapshotapi.File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
 			return filepath.Join(s.cfg.Dir, name), func() {}, nil
 		})
 		for _, d := range s.cfg.Destinations {
 			if s.cfg.Uploads() {
-				s.verifyNewestIfDue(ctx, d.Name(), func(ctx context.Context) ([]File, error) {
+				s.verifyNewestIfDue(ctx, d.Name(), func(ctx context.Context) ([]snapshotapi.File, error) {
 					all, err := d.List(ctx)
 					s.owners.ResolveAt(ctx, d, all)
 					return all, err
@@ -76,7 +53,7 @@ func (s *Schedule) recheckLoop(ctx context.Context) {
 
 // verifyNewestIfDue verifies the newest snapshot at a location if a check is due. list returns the snapshots there, and get
 // provides one as a local file.
-func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list func(context.Context) ([]File, error), get func(ctx context.Context, name string) (string, func(), error)) {
+func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list func(context.Context) ([]snapshotapi.File, error), get func(ctx context.Context, name string) (string, func(), error)) {
 	s.mu.Lock()
 	p := s.places[location]
 	due := p.checked.IsZero() || time.Since(p.checked) >= p.recheck
@@ -86,7 +63,7 @@ func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list 
 	}
 	newest := func() (string, error) {
 		all, err := list(ctx)
-		own := slices.DeleteFunc(filterByCluster(s.cluster(), all), func(f File) bool { return f.Kind != Auto })
+		own := slices.DeleteFunc(filterByCluster(s.cluster(), all), func(f snapshotapi.File) bool { return f.Kind != snapshotapi.Auto })
 		if len(own) == 0 {
 			return "", err
 		}
@@ -97,7 +74,7 @@ func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list 
 	if err == nil && name == "" {
 		return
 	}
-	c := Check{Name: name, At: s.cfg.Clock().UTC().Truncate(time.Second)}
+	c := snapshotapi.Check{Name: name, At: s.cfg.Clock().UTC().Truncate(time.Second)}
 	if err == nil {
 		c, err = s.fetchAndVerify(ctx, c, get)
 	}
@@ -127,7 +104,7 @@ func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list 
 }
 
 // fetchAndVerify fetches the snapshot named in c and fills in the result of verifying it.
-func (s *Schedule) fetchAndVerify(ctx context.Context, c Check, get func(ctx context.Context, name string) (string, func(), error)) (Check, error) {
+func (s *Schedule) fetchAndVerify(ctx context.Context, c snapshotapi.Check, get func(ctx context.Context, name string) (string, func(), error)) (snapshotapi.Check, error) {
 	path, done, err := get(ctx, c.Name)
 	if err != nil {
 		return c, err

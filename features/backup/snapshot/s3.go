@@ -2,10 +2,8 @@ package snapshot
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,68 +11,16 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/features/backup/storageclient"
 )
 
-// S3Config is a bucket of an S3-compatible object store. The zero value is none.
-type S3Config struct {
-	// Endpoint is its URL: https://HOST[:PORT]; http:// sends snapshots in the clear.
-	Endpoint string `json:"endpoint,omitempty"`
-	Bucket   string `json:"bucket,omitempty"`
-	// Prefix goes before the names, such as "clusters/a/".
-	Prefix string `json:"prefix,omitempty"`
-	Region string `json:"region,omitempty"`
-	// CAFile is the authority of the server's certificate; empty for the system's.
-	CAFile string `json:"caFile,omitempty"`
-	// AccessKeyFile and SecretKeyFile are files with the credentials.
-	AccessKeyFile string `json:"accessKeyFile,omitempty"`
-	SecretKeyFile string `json:"secretKeyFile,omitempty"`
-}
-
-// Set tells whether there is one.
-func (c S3Config) Set() bool { return c != S3Config{} }
-
-// Validate checks what can be checked without the files and the network.
-func (c S3Config) Validate() error {
-	if !c.Set() {
-		return nil
-	}
-	u, err := url.Parse(c.Endpoint)
-	switch {
-	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil:
-		if strings.ContainsAny(c.Endpoint, "@?") { // not quoted: a key may be in it
-			return errors.New("endpoint: only https://HOST:PORT is allowed; put credentials in accessKeyFile and secretKeyFile")
-		}
-		return fmt.Errorf("endpoint: %q is not of the form https://HOST or https://HOST:PORT", c.Endpoint)
-	case c.Bucket == "":
-		return errors.New("bucket: a value is required")
-	}
-	return absolute(map[string]string{"accessKeyFile": c.AccessKeyFile, "secretKeyFile": c.SecretKeyFile}, map[string]string{"caFile": c.CAFile})
-}
-
-// absolute checks that files are given, or not, by absolute paths.
-func absolute(required, optional map[string]string) error {
-	for _, set := range []map[string]string{required, optional} {
-		for key, path := range set { // any of several mistakes will do
-			if path != "" && !filepath.IsAbs(path) {
-				return fmt.Errorf("%s: %q is not an absolute path", key, path)
-			}
-		}
-	}
-	for key, path := range required {
-		if path == "" {
-			return fmt.Errorf("%s: a value is required", key)
-		}
-	}
-	return nil
-}
-
 // S3 is a Destination. The files are read anew for each call, so that credentials can
 // be changed at any time.
-type S3 struct{ cfg S3Config }
+type S3 struct{ cfg snapshotapi.S3Config }
 
 // NewS3 returns the destination; see S3Config.Validate.
-func NewS3(c S3Config) *S3 { return &S3{cfg: c} }
+func NewS3(c snapshotapi.S3Config) *S3 { return &S3{cfg: c} }
 
 // Name is "s3".
 func (s *S3) Name() string { return "s3" }
@@ -154,14 +100,14 @@ func (s *S3) sweep(ctx context.Context, c minio.Core, cluster string, now time.T
 }
 
 // List returns the snapshots in the bucket below the prefix.
-func (s *S3) List(ctx context.Context) (out []File, err error) {
+func (s *S3) List(ctx context.Context) (out []snapshotapi.File, err error) {
 	err = s.do("list the snapshots", func(c *minio.Client) error {
 		for o := range c.ListObjects(ctx, s.cfg.Bucket, minio.ListObjectsOptions{Prefix: s.cfg.Prefix}) {
 			if o.Err != nil {
 				return o.Err
 			}
 			if f, ok := ParseName(strings.TrimPrefix(o.Key, s.cfg.Prefix)); ok {
-				f.Bytes, f.stored = o.Size, o.LastModified
+				f.Bytes, f.Stored = o.Size, o.LastModified
 				out = append(out, f)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -53,33 +54,12 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// PlaceStatus is how the snapshots at one place are.
-type PlaceStatus struct {
-	Place string `json:"place"` // "directory", "s3", "ssh"
-	// Newest is when the newest one was taken, or for another machine, the last that
-	// this peer copied there; zero when there is none.
-	Newest   time.Time `json:"newest,omitzero"`
-	Revision int64     `json:"revision,omitempty"`
-	Count    int       `json:"count,omitempty"`
-	// Others is how many are there of other clusters; nobody deletes them by itself.
-	Others int `json:"others,omitempty"`
-	// Error is why the last attempt failed; empty when it did not.
-	Error string `json:"error,omitempty"`
-	// Late says that none was stored for two intervals: see to it.
-	Late bool `json:"late,omitempty"`
-	// Ahead is the latest date of a snapshot there that is in the future: a clock is, or
-	// was, wrong.
-	Ahead time.Time `json:"ahead,omitzero"`
-	// Check is what came of reading one back; nil before the first time.
-	Check *Check `json:"check,omitempty"`
-}
-
 // placed is what a schedule knows of a place.
 type placed struct {
-	PlaceStatus
-	stored time.Time // the last time that one was, by the clock of the process
-	left   []File    // of the cluster, at another machine, after the last copy
-	next   chan File // the newest one that is to be copied there
+	snapshotapi.PlaceStatus
+	stored time.Time             // the last time that one was, by the clock of the process
+	left   []snapshotapi.File    // of the cluster, at another machine, after the last copy
+	next   chan snapshotapi.File // the newest one that is to be copied there
 
 	checked time.Time     // when one was read back, by the clock of the process
 	recheck time.Duration // how long after it the next is
@@ -118,7 +98,7 @@ func New(c Config) (*Schedule, error) {
 	}
 	label := []string{"place"}
 	owners := &Owners{}
-	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: snapshotTimer{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: PlaceStatus{Place: Local}}}, metrics: metrics{
+	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: snapshotTimer{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: snapshotapi.PlaceStatus{Place: Local}}}, metrics: metrics{
 		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
 		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
 		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
@@ -127,7 +107,7 @@ func New(c Config) (*Schedule, error) {
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "controld_snapshot_failures_total", Help: "Snapshots that could not be stored at a location."}, label),
 	}}
 	for _, d := range c.Destinations {
-		s.places[d.Name()] = &placed{PlaceStatus: PlaceStatus{Place: d.Name()}, next: make(chan File, 1)}
+		s.places[d.Name()] = &placed{PlaceStatus: snapshotapi.PlaceStatus{Place: d.Name()}, next: make(chan snapshotapi.File, 1)}
 	}
 	for place := range s.places {
 		s.metrics.failures.WithLabelValues(place)
@@ -194,7 +174,7 @@ func (s *Schedule) once() {
 	s.mu.Lock()
 	s.rhythm.lastAttempt = time.Now()
 	s.mu.Unlock()
-	f, err := s.Save(Auto)
+	f, err := s.Save(snapshotapi.Auto)
 	if err != nil {
 		s.cfg.Log.Error("a snapshot could not be taken", "error", err)
 		return
@@ -209,7 +189,7 @@ func (s *Schedule) once() {
 
 // Save takes a snapshot now and returns it. Older ones of the schedule make room for it
 // where the disk is full.
-func (s *Schedule) Save(kind Kind) (File, error) {
+func (s *Schedule) Save(kind snapshotapi.Kind) (snapshotapi.File, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	began := time.Now()
@@ -227,16 +207,16 @@ func (s *Schedule) Save(kind Kind) (File, error) {
 
 // SaveStale writes a manual snapshot of a state that may lack acknowledged writes. Unlike Save, it does not count as a
 // successful backup in the metrics, and it deletes no older snapshot to make room.
-func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (File, error) {
+func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (snapshotapi.File, error) {
 	if neverWritten(state) {
-		return File{}, errors.New("no snapshot was taken: this peer holds no data; use another peer")
+		return snapshotapi.File{}, errors.New("no snapshot was taken: this peer holds no data; use another peer")
 	}
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
 	dir := s.dir
 	dir.neverPruneForSpace = true
-	f, err := dir.save(Manual, state, o)
+	f, err := dir.save(snapshotapi.Manual, state, o)
 	if err == nil {
 		s.cfg.Log.Warn("snapshot taken without a quorum; it may lack recent writes", "name", f.Name, "bytes", f.Bytes)
 	}
@@ -252,12 +232,12 @@ func (s *Schedule) failed(place string, err error) {
 }
 
 // stored remembers what was stored at a place.
-func (s *Schedule) stored(place string, f File, took time.Duration) {
+func (s *Schedule) stored(place string, f snapshotapi.File, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.places[place]
 	p.stored, p.Error = time.Now(), ""
-	if place == Local && f.Kind == Auto {
+	if place == Local && f.Kind == snapshotapi.Auto {
 		s.rhythm.recordSnapshot(p.stored, f.Name)
 	}
 	p.Newest, p.Revision = f.Taken, f.Revision
@@ -267,7 +247,7 @@ func (s *Schedule) stored(place string, f File, took time.Duration) {
 }
 
 // Status returns how the snapshots are, the directory first.
-func (s *Schedule) Status() []PlaceStatus {
+func (s *Schedule) Status() []snapshotapi.PlaceStatus {
 	host := s.cfg.Clock()
 	all, err := s.dir.list()
 	own := all // a peer that has lost its store does not know whose they are until a leader tells it
@@ -293,7 +273,7 @@ func (s *Schedule) Status() []PlaceStatus {
 		local.Newest, local.Revision = own[0].Taken, own[0].Revision
 	}
 	local.Late, local.Ahead = late(s.rhythm.lastSnapshot), ahead(host, own)
-	out := []PlaceStatus{local}
+	out := []snapshotapi.PlaceStatus{local}
 	for _, d := range s.cfg.Destinations {
 		p := s.places[d.Name()]
 		st := p.PlaceStatus
@@ -306,21 +286,4 @@ func (s *Schedule) Status() []PlaceStatus {
 		out = append(out, st)
 	}
 	return out
-}
-
-// Problem says what an operator should see to; nil when all is well.
-func (p PlaceStatus) Problem() error {
-	switch {
-	case p.Error != "":
-		return fmt.Errorf("the last snapshot was not stored (%s): %s", p.Place, p.Error)
-	case p.Late && p.Newest.IsZero():
-		return fmt.Errorf("there is no snapshot (%s): see `journalctl -u controld`", p.Place)
-	case p.Late:
-		return fmt.Errorf("the newest snapshot (%s) is from %s: see `journalctl -u controld`", p.Place, p.Newest.Format(time.RFC3339))
-	case p.Check.problem(p.Place) != nil:
-		return p.Check.problem(p.Place)
-	case !p.Ahead.IsZero():
-		return fmt.Errorf("snapshots (%s) are dated up to %s, which is in the future: the clock of this host is behind, or a peer's was ahead when they were taken; check `timedatectl` on each. New snapshots are still taken and will replace these", p.Place, p.Ahead.Format(time.RFC3339))
-	}
-	return nil
 }

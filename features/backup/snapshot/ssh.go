@@ -13,53 +13,16 @@ import (
 	"time"
 
 	"github.com/pkg/sftp"
-	"golang.org/x/crypto/ssh"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/features/backup/storageclient"
 )
 
-// SSHConfig is a directory of another host, reached by SFTP. The zero value is none.
-type SSHConfig struct {
-	// Address is HOST or HOST:PORT.
-	Address string `json:"address,omitempty"`
-	User    string `json:"user,omitempty"`
-	// Directory exists there.
-	Directory string `json:"directory,omitempty"`
-	// KeyFile is a private key without a passphrase.
-	KeyFile string `json:"keyFile,omitempty"`
-	// HostKey is the one public key that the host must show, as in known_hosts or in
-	// its /etc/ssh/ssh_host_ed25519_key.pub: "ssh-ed25519 AAAA...".
-	HostKey string `json:"hostKey,omitempty"`
-}
-
-// Set tells whether there is one.
-func (c SSHConfig) Set() bool { return c != SSHConfig{} }
-
-// Validate checks what can be checked without the files and the network.
-func (c SSHConfig) Validate() error {
-	if !c.Set() {
-		return nil
-	}
-	switch {
-	case c.Address == "":
-		return errors.New("address: a value is required")
-	case c.User == "":
-		return errors.New("user: a value is required")
-	case !path.IsAbs(c.Directory):
-		return fmt.Errorf("directory: %q is not an absolute path", c.Directory)
-	}
-	if _, _, _, _, err := ssh.ParseAuthorizedKey([]byte(c.HostKey)); err != nil {
-		// Not quoted: it may be a private one.
-		return errors.New("hostKey: not a public key; use what `ssh-keyscan -t ed25519 HOST` prints after the host name")
-	}
-	return absolute(map[string]string{"keyFile": c.KeyFile}, nil)
-}
-
 // SSH is a Destination.
-type SSH struct{ cfg SSHConfig }
+type SSH struct{ cfg snapshotapi.SSHConfig }
 
 // NewSSH returns the destination; see SSHConfig.Validate.
-func NewSSH(c SSHConfig) *SSH { return &SSH{cfg: c} }
+func NewSSH(c snapshotapi.SSHConfig) *SSH { return &SSH{cfg: c} }
 
 // Name is "ssh".
 func (s *SSH) Name() string { return "ssh" }
@@ -189,12 +152,12 @@ func (s *SSH) Sweep(ctx context.Context, cluster string, now time.Time) error {
 }
 
 // List returns the snapshots in the directory.
-func (s *SSH) List(ctx context.Context) (out []File, err error) {
+func (s *SSH) List(ctx context.Context) (out []snapshotapi.File, err error) {
 	err = s.do(ctx, "list the snapshots", func(c *sftp.Client) error {
 		ents, err := c.ReadDirContext(ctx, s.cfg.Directory)
 		for _, e := range ents {
 			if f, ok := ParseName(e.Name()); ok && e.Mode().IsRegular() {
-				f.Bytes, f.stored = e.Size(), e.ModTime()
+				f.Bytes, f.Stored = e.Size(), e.ModTime()
 				out = append(out, f)
 			}
 		}

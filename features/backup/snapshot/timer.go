@@ -1,6 +1,10 @@
 package snapshot
 
-import "time"
+import (
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
+)
 
 // snapshotTimer decides when the next scheduled snapshot is due. It uses the monotonic clock. The wall-clock dates of
 // files are used only at startup, when nothing else shows their age.
@@ -12,10 +16,10 @@ type snapshotTimer struct {
 }
 
 // observeSnapshotFiles records the cluster's snapshots that are in the directory at now. wallClock is the host's time.
-func (r *snapshotTimer) observeSnapshotFiles(now, wallClock time.Time, own []File) {
+func (r *snapshotTimer) observeSnapshotFiles(now, wallClock time.Time, own []snapshotapi.File) {
 	known := map[string]bool{}
 	for _, f := range own {
-		if f.Kind != Auto {
+		if f.Kind != snapshotapi.Auto {
 			continue
 		}
 		known[f.Name] = true

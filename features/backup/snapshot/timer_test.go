@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -136,18 +137,18 @@ func TestSchedule_BootWithPastDateTakesOneSnapshot(t *testing.T) {
 // continues from the newest existing snapshot.
 func TestSnapshotTimer_CountsSnapshotsOfOtherPeers(t *testing.T) {
 	start := time.Now()
-	file := func(rev int64, date time.Time) File {
-		return File{Name: FileName(Auto, date, rev, one), Kind: Auto, Taken: date, Revision: rev}
+	file := func(rev int64, date time.Time) snapshotapi.File {
+		return snapshotapi.File{Name: FileName(snapshotapi.Auto, date, rev, one), Kind: snapshotapi.Auto, Taken: date, Revision: rev}
 	}
 	r := snapshotTimer{interval: time.Hour}
 	mine := file(1, start.Add(-20*time.Minute))
-	r.observeSnapshotFiles(start, start, []File{mine, {Name: "x", Kind: Manual, Taken: start}})
+	r.observeSnapshotFiles(start, start, []snapshotapi.File{mine, {Name: "x", Kind: snapshotapi.Manual, Taken: start}})
 	if r.due(start.Add(39*time.Minute)) || !r.due(start.Add(40*time.Minute)) {
 		t.Error("want the next snapshot due an hour after the one found at startup")
 	}
 	now := start.Add(30 * time.Minute)
 	theirs := file(2, start.Add(-year))
-	r.observeSnapshotFiles(now, now, []File{mine, theirs})
+	r.observeSnapshotFiles(now, now, []snapshotapi.File{mine, theirs})
 	if r.due(start.Add(89*time.Minute)) || !r.due(start.Add(90*time.Minute)) {
 		t.Error("want another peer's snapshot to restart the interval")
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 )
 
 const (
@@ -22,7 +24,7 @@ const (
 var errNotLeader = errors.New("another peer is now the leader")
 
 // enqueueUpload queues a snapshot for every destination, replacing any snapshot that is still queued.
-func (s *Schedule) enqueueUpload(f File) {
+func (s *Schedule) enqueueUpload(f snapshotapi.File) {
 	for _, d := range s.cfg.Destinations {
 		next := s.places[d.Name()].next
 		select {
@@ -48,7 +50,7 @@ func (s *Schedule) uploadLoop(ctx context.Context, d Destination) {
 
 // uploadWithRetry uploads a snapshot and retries with exponential backoff. A retry uses a newer snapshot if one is
 // queued.
-func (s *Schedule) uploadWithRetry(ctx context.Context, d Destination, f File) {
+func (s *Schedule) uploadWithRetry(ctx context.Context, d Destination, f snapshotapi.File) {
 	pause := initialBackoff
 	for try := 1; ; try++ {
 		err := s.upload(ctx, d, f)
@@ -76,7 +78,7 @@ func (s *Schedule) uploadWithRetry(ctx context.Context, d Destination, f File) {
 }
 
 // upload copies a snapshot to a destination and prunes old snapshots there. It returns only errors of the copy.
-func (s *Schedule) upload(ctx context.Context, d Destination, f File) error {
+func (s *Schedule) upload(ctx context.Context, d Destination, f snapshotapi.File) error {
 	began := time.Now()
 	cluster := s.cluster()
 	// Remove interrupted uploads first, because they may be filling the destination's disk.

@@ -16,18 +16,19 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/pkg/sftp"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 )
 
 // scheduleWithSnapshot returns a Schedule that uploads to d, and a snapshot that it has saved.
-func scheduleWithSnapshot(t *testing.T, d Destination, keys int) (*Schedule, File) {
+func scheduleWithSnapshot(t *testing.T, d Destination, keys int) (*Schedule, snapshotapi.File) {
 	t.Helper()
 	s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Interval: time.Hour, Keep: 3, Store: sample(t, keys),
 		Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: []Destination{d}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := s.Save(Auto)
+	f, err := s.Save(snapshotapi.Auto)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +60,7 @@ func TestUpload_RemovesPartialSFTPFiles(t *testing.T) {
 				return out
 			}
 			// Add another cluster's upload in progress, and a year-old partial file of the first release.
-			theirs, dead := tmpPrefix+FileName(Auto, at(1), 1, other)+".x", tmpPrefix+FileName(Auto, at(1), 1, "")
+			theirs, dead := tmpPrefix+FileName(snapshotapi.Auto, at(1), 1, other)+".x", tmpPrefix+FileName(snapshotapi.Auto, at(1), 1, "")
 			touch(t, cfg.Directory, theirs, dead)
 			if err := os.Chtimes(filepath.Join(cfg.Directory, dead), time.Time{}, time.Now().Add(-year)); err != nil {
 				t.Fatal(err)
@@ -98,8 +99,8 @@ func TestUpload_RemovesAbandonedS3Parts(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := minio.Core{Client: client}
-	theirs := FileName(Auto, at(1), 1, other)
-	for _, name := range []string{FileName(Auto, at(1), 1, one), FileName(Auto, at(2), 1, one), theirs, "film.mkv"} {
+	theirs := FileName(snapshotapi.Auto, at(1), 1, other)
+	for _, name := range []string{FileName(snapshotapi.Auto, at(1), 1, one), FileName(snapshotapi.Auto, at(2), 1, one), theirs, "film.mkv"} {
 		id, err := c.NewMultipartUpload(t.Context(), d.cfg.Bucket, d.cfg.Prefix+name, minio.PutObjectOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -139,7 +140,7 @@ func TestS3_MultipartRoundTrip(t *testing.T) {
 	for i := range want {
 		want[i] = byte(i >> 12)
 	}
-	path := write(t, FileName(Auto, at(1), 1, one), want)
+	path := write(t, FileName(snapshotapi.Auto, at(1), 1, one), want)
 	var progressCalls atomic.Int64
 	if err := d.Put(t.Context(), path, func() { progressCalls.Add(1) }); err != nil {
 		t.Fatal(err)
@@ -211,7 +212,7 @@ func TestUpload_CanceledOnLeaderChange(t *testing.T) {
 
 func TestS3_ErrorOmitsEndpointQuery(t *testing.T) {
 	missing := t.TempDir() + "/key"
-	_, err := NewS3(S3Config{Endpoint: "https://s3.example?X-Amz-Signature=hush", Bucket: "b", AccessKeyFile: missing, SecretKeyFile: missing}).List(t.Context())
+	_, err := NewS3(snapshotapi.S3Config{Endpoint: "https://s3.example?X-Amz-Signature=hush", Bucket: "b", AccessKeyFile: missing, SecretKeyFile: missing}).List(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "s3.example") || strings.Contains(err.Error(), "hush") {
 		t.Error(err)
 	}

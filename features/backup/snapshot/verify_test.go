@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -68,7 +69,7 @@ func decryptWithKey(key string) Decrypt {
 // The report is the same for any limit on the keys per pass.
 func TestVerify_Report(t *testing.T) {
 	s := sampleKubernetesStore(t)
-	f, err := directory{path: t.TempDir(), owners: &Owners{}}.save(Auto, s, etcddb.Origin{Cluster: 0xa1, Taken: at(1)})
+	f, err := directory{path: t.TempDir(), owners: &Owners{}}.save(snapshotapi.Auto, s, etcddb.Origin{Cluster: 0xa1, Taken: at(1)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +135,7 @@ func TestSchedule_WeeklyVerification(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- s.Run(ctx) }()
-		after := func(d time.Duration) []PlaceStatus { time.Sleep(d); synctest.Wait(); return s.Status() }
+		after := func(d time.Duration) []snapshotapi.PlaceStatus { time.Sleep(d); synctest.Wait(); return s.Status() }
 		for _, p := range after(11 * time.Minute) {
 			if p.Problem() != nil || p.Check == nil || p.Check.Keys != 10 || testutil.ToFloat64(s.metrics.good.WithLabelValues(p.Place)) != 1 {
 				t.Errorf("%s: got %+v, %v; want a successful check of 10 keys", p.Place, p.Check, p.Problem())
@@ -179,7 +180,7 @@ func TestDownload_MatchesUpload(t *testing.T) {
 			t.Errorf("%s: got %+v, %v; want 5000 verified keys", d.Name(), r, err)
 		}
 		done()
-		if _, _, err := s.download(t.Context(), d, FileName(Auto, at(1), 1, one)); err == nil {
+		if _, _, err := s.download(t.Context(), d, FileName(snapshotapi.Auto, at(1), 1, one)); err == nil {
 			t.Errorf("%s: downloading a missing snapshot succeeded, want an error", d.Name())
 		}
 		if left := inDirectory(t, s.cfg.Dir); !sameNames(left, []string{f.Name}) {

@@ -113,7 +113,7 @@ func (s *attachments) requestAccess(ctx context.Context, a *attachment) (cephapi
 
 // register must succeed before the client at an address writes.
 func (s *attachments) register(ctx context.Context, a *attachment, access cephapi.Access, address string) error {
-	return access.Client().Register(ctx, ceph.Attachment{Volume: a.Volume, ID: a.ID, Node: s.node}, address)
+	return clientOf(access).Register(ctx, ceph.Attachment{Volume: a.Volume, ID: a.ID, Node: s.node}, address)
 }
 
 // end removes the record of an attachment whose client is gone.
@@ -168,4 +168,9 @@ func (s *attachments) runReleases(ctx context.Context) {
 		case <-s.wake:
 		}
 	}
+}
+
+// clientOf returns an attachment's own client.
+func clientOf(access cephapi.Access) ceph.Client {
+	return ceph.Client{Monitors: access.Monitors, User: access.User, Key: ceph.Key(access.Key)}
 }

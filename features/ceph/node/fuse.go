@@ -41,7 +41,7 @@ func (f fuseClient) mount(ctx context.Context, access cephapi.Access, target str
 	args := append([]string{
 		"--scope", "--quiet", "--collect", "--unit=" + f.unit, "--slice=system.slice", "--description=Ceph client for " + access.Path,
 		"--property=After=network-online.target remote-fs-pre.target", "--property=Before=noded.service containerd.service", "--property=TimeoutStopSec=20", cephFUSE.Name,
-	}, access.Client().Options()...)
+	}, clientOf(access).Options()...)
 	// By default, ceph-fuse fails during the failover of a metadata server instead of waiting for it.
 	args = append(args, "--fuse-require-active-mds=false", ceph.ACLOption, "--admin-socket="+f.socket, "--log-file=", "--err-to-syslog=true", "--client-fs="+access.FileSystem, "--client-mountpoint="+access.Path, target)
 	if _, err := (hosttool.Tool{Name: "systemd-run", Package: "systemd", Input: access.Key}).Run(ctx, args...); err != nil {

@@ -36,7 +36,7 @@ var (
 
 // rbd is never killed, because the kernel would complete a mapping anyway.
 func rbd(ctx context.Context, access cephapi.Access, args ...string) error {
-	_, err := hosttool.Tool{Name: "rbd", Package: "ceph-common", Input: access.Key, Leave: true}.Run(ctx, append(access.Client().Options(), args...)...)
+	_, err := hosttool.Tool{Name: "rbd", Package: "ceph-common", Input: access.Key, Leave: true}.Run(ctx, append(clientOf(access).Options(), args...)...)
 	return err
 }
 

@@ -59,21 +59,21 @@ func TestMonitorProblems_NameEachUnsuitableHost(t *testing.T) {
 }
 
 func TestCheckRemoval_NeedsRoomForThreeCopies(t *testing.T) {
-	disk := func(id int, host string, up bool, bytes int64) ceph.Disk {
-		return ceph.Disk{ID: id, Host: host, Up: up, In: true, Bytes: bytes, UsedBytes: 500}
+	disk := func(id int, host string, up bool, bytes int64) cephapi.Disk {
+		return cephapi.Disk{ID: id, Host: host, Up: up, In: true, Bytes: bytes, UsedBytes: 500}
 	}
 	removed := disk(0, "a", true, 1000)
 	for name, c := range map[string]struct {
-		others []ceph.Disk
+		others []cephapi.Disk
 		want   string
 	}{
 		"no replacement":             {nil, "only 2 hosts"},
-		"a failed replacement":       {[]ceph.Disk{disk(3, "a", false, 2000)}, "only 2 hosts"},
-		"a small replacement":        {[]ceph.Disk{disk(3, "a", true, 1000)}, "lack the space"},
-		"a large replacement":        {[]ceph.Disk{disk(3, "a", true, 2000)}, ""},
-		"a disk in a new host":       {[]ceph.Disk{disk(3, "d", true, 2000)}, ""},
-		"a small disk in a new host": {[]ceph.Disk{disk(3, "d", true, 600)}, "disks of d would lack the space"},
-		"a disk in an old host":      {[]ceph.Disk{disk(3, "b", true, 2000)}, "only 2 hosts"},
+		"a failed replacement":       {[]cephapi.Disk{disk(3, "a", false, 2000)}, "only 2 hosts"},
+		"a small replacement":        {[]cephapi.Disk{disk(3, "a", true, 1000)}, "lack the space"},
+		"a large replacement":        {[]cephapi.Disk{disk(3, "a", true, 2000)}, ""},
+		"a disk in a new host":       {[]cephapi.Disk{disk(3, "d", true, 2000)}, ""},
+		"a small disk in a new host": {[]cephapi.Disk{disk(3, "d", true, 600)}, "disks of d would lack the space"},
+		"a disk in an old host":      {[]cephapi.Disk{disk(3, "b", true, 2000)}, "only 2 hosts"},
 	} {
 		wantText(t, name, errorText(checkRemoval(removed, append(c.others, removed, disk(1, "b", true, 1000), disk(2, "c", true, 1000)))), c.want)
 	}

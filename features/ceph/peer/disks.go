@@ -11,7 +11,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -26,7 +25,7 @@ const (
 )
 
 // ownCluster returns the connection and the disks of a Ceph cluster that `controld storage enable` has set up.
-func (m *Manager) ownCluster(ctx context.Context) (connection, []ceph.Disk, error) {
+func (m *Manager) ownCluster(ctx context.Context) (connection, []cephapi.Disk, error) {
 	c, err := m.connection()
 	switch {
 	case err != nil:
@@ -110,7 +109,7 @@ func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, r
 func (c connection) awaitDisk(ctx context.Context, id int, node string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	isReady := func(d ceph.Disk) bool { return d.ID == id && d.Up && (d.Bytes > 0 || !d.In) }
+	isReady := func(d cephapi.Disk) bool { return d.ID == id && d.Up && (d.Bytes > 0 || !d.In) }
 	failure := fmt.Errorf("it is not known whether the disk %d has started, because Ceph has not listed its disks: see `controld storage`", id)
 	for {
 		all, err := c.client().Disks(ctx)
@@ -127,7 +126,7 @@ func (c connection) awaitDisk(ctx context.Context, id int, node string, timeout 
 }
 
 // checkRemoval returns why the other disks cannot take the data of one.
-func checkRemoval(removed ceph.Disk, all []ceph.Disk) error {
+func checkRemoval(removed cephapi.Disk, all []cephapi.Disk) error {
 	if removed.Host == "" { // It has never started.
 		return nil
 	}
@@ -163,7 +162,7 @@ func (m *Manager) removeDisk(ctx context.Context, request cephapi.RemoveDiskRequ
 	if err != nil {
 		return err
 	}
-	isRemoved := func(d ceph.Disk) bool { return d.ID == request.ID }
+	isRemoved := func(d cephapi.Disk) bool { return d.ID == request.ID }
 	i := slices.IndexFunc(all, isRemoved)
 	if i < 0 {
 		return fmt.Errorf("there is no disk %d: see `controld storage disk list`", request.ID)

@@ -178,7 +178,7 @@ func (m *Manager) hostWarnings() []health.Warning {
 }
 
 func (m *Manager) status(ctx context.Context) (cephapi.Status, error) {
-	result := cephapi.Status{Disks: []ceph.Disk{}, Warnings: []string{}}
+	result := cephapi.Status{Disks: []cephapi.Disk{}, Warnings: []string{}}
 	c, err := m.connection()
 	if errors.Is(err, errNotConnected) {
 		return result, nil
@@ -214,7 +214,7 @@ func (m *Manager) status(ctx context.Context) (cephapi.Status, error) {
 }
 
 // disks returns all OSDs, and the IDs of those that Ceph counts as up although they do not answer.
-func (c connection) disks(ctx context.Context) (all []ceph.Disk, silent []int, err error) {
+func (c connection) disks(ctx context.Context) (all []cephapi.Disk, silent []int, err error) {
 	if all, err = c.client().Disks(ctx); err != nil {
 		return nil, nil, err
 	}

@@ -2,11 +2,11 @@ package node
 
 import (
 	"github.com/tripod-cluster/tripod/api/nodefeed"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // recordPolledSettings passes on the settings that a peer of an earlier release sends only in the long poll.
-func (m *Manager) recordPolledSettings(state upkeep.DesiredState) {
+func (m *Manager) recordPolledSettings(state upkeepapi.DesiredState) {
 	m.polled.Store(&nodefeed.Settings{Time: state.Time, Supply: &nodefeed.Supply{Images: state.Images, Apt: state.Apt}})
 	m.RepeatPolledSettings()
 }

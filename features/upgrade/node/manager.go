@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/api/nodefeed"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply/relay"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -70,7 +71,7 @@ type Manager struct {
 
 // Feature returns the Manager's tasks.
 func (m *Manager) Feature() feature.Feature {
-	apt := make(chan *upkeep.Apt)
+	apt := make(chan *upkeepapi.Apt)
 	applier := feature.Applier[nodefeed.Supply]{
 		Name:  "supply settings",
 		Field: func(s nodefeed.Settings) *nodefeed.Supply { return s.Supply },
@@ -146,20 +147,20 @@ func (m *Manager) syncRegistryMirrors(ctx context.Context) {
 }
 
 // runPackageUpgradeRelay relays package tasks and reports between the cluster and this host's upgrade agent.
-func (m *Manager) runPackageUpgradeRelay(ctx context.Context, apt <-chan *upkeep.Apt) {
+func (m *Manager) runPackageUpgradeRelay(ctx context.Context, apt <-chan *upkeepapi.Apt) {
 	api := m.Node.Kube.CoreV1().RESTClient()
 	upkeep.TaskRelay{Place: m.Agent, AptSettings: apt, Log: m.Node.Log,
-		Next: func(ctx context.Context, after string) (w upkeep.DesiredState, err error) {
-			b, err := api.Get().AbsPath(upkeep.Path).Param("after", after).MaxRetries(0).DoRaw(ctx)
+		Next: func(ctx context.Context, after string) (w upkeepapi.DesiredState, err error) {
+			b, err := api.Get().AbsPath(upkeepapi.Path).Param("after", after).MaxRetries(0).DoRaw(ctx)
 			if err = cmp.Or(err, json.Unmarshal(b, &w)); err == nil {
 				m.recordPolledSettings(w)
 			}
 			return w, err
 		},
-		Tell: func(ctx context.Context, r upkeep.Report) error {
+		Tell: func(ctx context.Context, r upkeepapi.Report) error {
 			b, err := json.Marshal(r)
 			if err == nil {
-				_, err = api.Post().AbsPath(upkeep.Path).SetHeader("Content-Type", "application/json").Body(b).DoRaw(ctx)
+				_, err = api.Post().AbsPath(upkeepapi.Path).SetHeader("Content-Type", "application/json").Body(b).DoRaw(ctx)
 			}
 			return err
 		}}.Run(ctx)

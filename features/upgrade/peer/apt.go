@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/supply/apt"
 	"github.com/tripod-cluster/tripod/features/supply/setupsignature"
@@ -74,7 +75,7 @@ func (c *aptConfigurator) passwordMatches(purpose, given string) bool {
 }
 
 // aptSettings returns the apt settings that all hosts share.
-func (c *aptConfigurator) aptSettings() (*upkeep.Apt, error) {
+func (c *aptConfigurator) aptSettings() (*upkeepapi.Apt, error) {
 	trust, err := c.pki.Trust()
 	if err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func (c *aptConfigurator) aptSettings() (*upkeep.Apt, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &upkeep.Apt{ServesSuites: true, CA: []byte(trust.Bundle), Password: hex.EncodeToString(passwords[0]), Version: c.upgrades.Installed(upgrade.Host{Role: upgrade.Peer, Name: c.peerName})}
+	a := &upkeepapi.Apt{ServesSuites: true, CA: []byte(trust.Bundle), Password: hex.EncodeToString(passwords[0]), Version: c.upgrades.Installed(upgrade.Host{Role: upgrade.Peer, Name: c.peerName})}
 	secrets, err := c.deriveSecrets(purposeSigningKey)
 	if err != nil {
 		return nil, err
@@ -110,7 +111,7 @@ func (c *aptConfigurator) aptSettings() (*upkeep.Apt, error) {
 
 // withPeerPassword returns a copy of the shared settings with the password that also gives access to application
 // packages.
-func (c *aptConfigurator) withPeerPassword(common upkeep.Apt) (*upkeep.Apt, error) {
+func (c *aptConfigurator) withPeerPassword(common upkeepapi.Apt) (*upkeepapi.Apt, error) {
 	passwords, err := c.deriveSecrets(purposePeerPassword)
 	if err != nil {
 		return nil, err
@@ -132,7 +133,7 @@ func (c *aptConfigurator) serveSetupScript(w http.ResponseWriter, r *http.Reques
 		return
 	}
 	a.Suites = catalog.Suites()
-	script, err := setupsignature.Sign(c.pki, a.Script())
+	script, err := setupsignature.Sign(c.pki, upkeep.SetupScript(*a))
 	if err != nil {
 		http.Error(w, fmt.Sprint("cannot sign the apt settings: ", err), http.StatusServiceUnavailable)
 		return

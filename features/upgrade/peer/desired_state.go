@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peerapi"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/upgrade"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -25,8 +25,8 @@ type desiredStateProvider struct {
 	raft     Raft
 
 	mu          sync.Mutex
-	sharedState upkeep.DesiredState
-	peerApt     *upkeep.Apt // replaces common.Apt for this peer's own host; never sent to other hosts
+	sharedState upkeepapi.DesiredState
+	peerApt     *upkeepapi.Apt // replaces common.Apt for this peer's own host; never sent to other hosts
 	plan        upgrade.Plan
 	initialized bool                     // whether update has succeeded at least once
 	changed     map[string]chan struct{} // by host; closed by the next update that may affect the host
@@ -41,10 +41,10 @@ func (d *desiredStateProvider) refreshDesiredState() error {
 	if err != nil {
 		return err
 	}
-	common := upkeep.DesiredState{Images: c.Images > 0, Upgrading: plan.Open()}
+	common := upkeepapi.DesiredState{Images: c.Images > 0, Upgrading: plan.Open()}
 	var timeErr error // It must not hold back an upgrade.
 	common.Time, timeErr = d.timeSettings()
-	var peerApt *upkeep.Apt
+	var peerApt *upkeepapi.Apt
 	if c.Packages > 0 {
 		if common.Apt, err = d.apt.aptSettings(); err != nil {
 			return err
@@ -59,7 +59,7 @@ func (d *desiredStateProvider) refreshDesiredState() error {
 
 // setDesiredState wakes only the hosts that a change may affect. An upgrade has several steps for each host, so waking all
 // hosts at each step would be quadratic.
-func (d *desiredStateProvider) setDesiredState(common upkeep.DesiredState, peerApt *upkeep.Apt, plan upgrade.Plan) {
+func (d *desiredStateProvider) setDesiredState(common upkeepapi.DesiredState, peerApt *upkeepapi.Apt, plan upgrade.Plan) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	allHaveTasks := d.plan.Stage == upgrade.Preflight || plan.Stage == upgrade.Preflight
@@ -90,7 +90,7 @@ func (d *desiredStateProvider) changeSignal(h upgrade.Host) <-chan struct{} {
 }
 
 // waitForChange waits until the desired state of host h has a tag other than after, and returns it.
-func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
+func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host, after string) (upkeepapi.DesiredState, error) {
 	for {
 		d.mu.Lock()
 		state, known, changed := d.sharedState, d.initialized, d.changeSignal(h)
@@ -105,7 +105,7 @@ func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host
 		}
 		select {
 		case <-ctx.Done():
-			return upkeep.DesiredState{}, fmt.Errorf("the peer has ended the request: %w", context.Cause(ctx))
+			return upkeepapi.DesiredState{}, fmt.Errorf("the peer has ended the request: %w", context.Cause(ctx))
 		case <-changed:
 		}
 	}
@@ -114,7 +114,7 @@ func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host
 // waitForConfirmedChange is like waitForChange, but confirms any upgrade task with a linearizable read,
 // so that a lagging peer never hands out
 // an obsolete task.
-func (d *desiredStateProvider) waitForConfirmedChange(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
+func (d *desiredStateProvider) waitForConfirmedChange(ctx context.Context, h upgrade.Host, after string) (upkeepapi.DesiredState, error) {
 	for {
 		state, err := d.waitForChange(ctx, h, after)
 		if err != nil || state.Order == nil {
@@ -135,10 +135,10 @@ func (d *desiredStateProvider) waitForConfirmedChange(ctx context.Context, h upg
 }
 
 // serveDesiredState waits for the calling node's desired state.
-func (d *desiredStateProvider) serveDesiredState(ctx context.Context, q peerapi.DesiredStateQuery) (upkeep.DesiredState, error) {
+func (d *desiredStateProvider) serveDesiredState(ctx context.Context, q peerapi.DesiredStateQuery) (upkeepapi.DesiredState, error) {
 	return d.waitForConfirmedChange(ctx, upgrade.Host{Role: upgrade.Node, Name: hostapi.CallingNode(ctx)}, q.After)
 }
 
-func (d *desiredStateProvider) storeNodeReport(ctx context.Context, report upkeep.Report) error {
+func (d *desiredStateProvider) storeNodeReport(ctx context.Context, report upkeepapi.Report) error {
 	return d.upgrades.StoreReport(ctx, upgrade.Host{Role: upgrade.Node, Name: hostapi.CallingNode(ctx)}, report)
 }

@@ -4,12 +4,12 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/upgrade"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 )
 
 func TestDesiredState_PeerPasswordOnlyForPeers(t *testing.T) {
-	w := desiredStateProvider{initialized: true, sharedState: upkeep.DesiredState{Apt: &upkeep.Apt{Password: "node"}}, peerApt: &upkeep.Apt{Password: "node", PeerPassword: "peer"}}
+	w := desiredStateProvider{initialized: true, sharedState: upkeepapi.DesiredState{Apt: &upkeepapi.Apt{Password: "node"}}, peerApt: &upkeepapi.Apt{Password: "node", PeerPassword: "peer"}}
 	for role, want := range map[upgrade.Role]string{upgrade.Peer: "peer", upgrade.Node: ""} {
 		if got, err := w.waitForChange(t.Context(), upgrade.Host{Role: role, Name: "a"}, ""); err != nil || got.Apt.PeerPassword != want {
 			t.Errorf("%s: got %+v, %v, want the peer password %q", role, got.Apt, err, want)
@@ -38,7 +38,7 @@ func TestDesiredState_WakesEveryAffectedHostAndFewOthers(t *testing.T) {
 		for _, h := range hosts {
 			signals = append(signals, d.changeSignal(h))
 		}
-		d.setDesiredState(upkeep.DesiredState{Images: step.images}, nil, upgrade.Plan{Hosts: hosts, Stage: step.stage, At: step.at})
+		d.setDesiredState(upkeepapi.DesiredState{Images: step.images}, nil, upgrade.Plan{Hosts: hosts, Stage: step.stage, At: step.at})
 		got := ""
 		for j, signal := range signals {
 			select {

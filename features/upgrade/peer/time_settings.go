@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/timeapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -14,7 +15,7 @@ import (
 const purposeTimeCA = "time CA"
 
 // timeSettings returns the time settings that the nodes receive with their desired state.
-func (d *desiredStateProvider) timeSettings() (*timesync.Settings, error) {
+func (d *desiredStateProvider) timeSettings() (*timeapi.Settings, error) {
 	secrets, err := d.apt.deriveSecrets(purposeTimeCA)
 	if err != nil {
 		return nil, err
@@ -23,7 +24,7 @@ func (d *desiredStateProvider) timeSettings() (*timesync.Settings, error) {
 }
 
 // TimeSettings returns the time settings of this peer's own host, or nil while it knows no members. It needs no quorum.
-func (s *Server) TimeSettings() (*timesync.Settings, error) {
+func (s *Server) TimeSettings() (*timeapi.Settings, error) {
 	peers := memberAddresses(s.Raft.Members())
 	self, err := netip.ParseAddr(s.Identity.Address)
 	if err != nil || len(peers) == 0 {

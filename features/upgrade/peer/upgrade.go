@@ -6,6 +6,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/backup/peer/snapshots"
 	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
@@ -91,9 +92,9 @@ func (s *Server) SyncDesiredStates(ctx context.Context) error {
 func (s *Server) RelayToLocalAgent(ctx context.Context) error {
 	h := upgrade.Host{Role: upgrade.Peer, Name: s.Identity.Name}
 	upkeep.TaskRelay{Place: upkeep.Place{Daemon: "controld"}, Log: s.Log,
-		Next: func(ctx context.Context, after string) (upkeep.DesiredState, error) {
+		Next: func(ctx context.Context, after string) (upkeepapi.DesiredState, error) {
 			return s.desired.waitForConfirmedChange(ctx, h, after)
 		},
-		Tell: func(ctx context.Context, r upkeep.Report) error { return s.Upgrades.StoreReport(ctx, h, r) }}.Run(ctx)
+		Tell: func(ctx context.Context, r upkeepapi.Report) error { return s.Upgrades.StoreReport(ctx, h, r) }}.Run(ctx)
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
@@ -25,11 +26,11 @@ type Agent struct {
 
 // acceptedTask is an accepted Task and its progress, as stored on disk.
 type acceptedTask struct {
-	Task
+	upkeepapi.Task
 	// Boot identifies the boot during which the task was accepted.
 	Boot string `json:"boot"`
 	// Apt is written again before the task runs apt, because the task may be resumed much later.
-	Apt *Apt `json:"apt,omitempty"`
+	Apt *upkeepapi.Apt `json:"apt,omitempty"`
 	// Change is set after the packages are downloaded and before any is installed.
 	Change *packageChange `json:"change,omitempty"`
 	// Failed is the installation error. It is set before the rollback starts.
@@ -51,7 +52,7 @@ func (a Agent) Run(ctx context.Context) error {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
 		return err
 	}
-	var r Report
+	var r upkeepapi.Report
 	_ = readJSON(a.file("report.json"), &r) // there is no report before the first run
 	for {
 		if err := a.runAcceptedTask(ctx, &r); err != nil {
@@ -76,8 +77,8 @@ func (a Agent) Run(ctx context.Context) error {
 	}
 }
 
-func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
-	invalidApt := a.invalidInputError(desired.Apt.validate())
+func (a Agent) applyDesiredState(desired upkeepapi.DesiredState, r *upkeepapi.Report) error {
+	invalidApt := a.invalidInputError(validateApt(desired.Apt))
 	if r.Problem = ""; desired.Apt != nil {
 		err := invalidApt
 		if err == nil {
@@ -92,7 +93,7 @@ func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
 		a.removeDownloads()
 	}
 	if desired.Order != nil && desired.Order.ID != r.Order {
-		err := errors.Join(invalidApt, a.invalidInputError(desired.Order.validate()))
+		err := errors.Join(invalidApt, a.invalidInputError(validateTask(*desired.Order)))
 		if err == nil {
 			err = a.pinExecutable()
 		}
@@ -101,7 +102,7 @@ func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
 		}
 		if err != nil {
 			a.Log.Error("cannot accept the package task", "err", err)
-			*r = Report{Order: desired.Order.ID, Problem: r.Problem, Failed: err.Error()}
+			*r = upkeepapi.Report{Order: desired.Order.ID, Problem: r.Problem, Failed: err.Error()}
 		}
 	}
 	return a.writeReport(r)
@@ -109,7 +110,7 @@ func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
 
 // setUpApt writes apt's files. The upgrade that first gives a peer its own password has fetched package lists without the
 // application packages, so the lists are fetched again.
-func (a Agent) setUpApt(desired DesiredState) error {
+func (a Agent) setUpApt(desired upkeepapi.DesiredState) error {
 	_, err := os.Stat(filepath.Join(a.Root, PeerAuthFile))
 	first := err != nil && desired.Apt.PeerPassword != ""
 	if err := a.writeAptConfig(desired.Apt); err != nil {
@@ -123,8 +124,8 @@ func (a Agent) setUpApt(desired DesiredState) error {
 	return nil
 }
 
-func (a Agent) writeReport(r *Report) error {
-	r.Installed = installedVersions(Own...)
+func (a Agent) writeReport(r *upkeepapi.Report) error {
+	r.Installed = installedVersions(upkeepapi.Own...)
 	return writeJSON(a.file("report.json"), r, 0o644)
 }
 
@@ -159,7 +160,7 @@ func bootID() string {
 }
 
 // runAcceptedTask carries out the task on disk, if there is one. If ctx is cancelled, the task is left for the next run.
-func (a Agent) runAcceptedTask(ctx context.Context, r *Report) error {
+func (a Agent) runAcceptedTask(ctx context.Context, r *upkeepapi.Report) error {
 	var j acceptedTask
 	if err := readJSON(a.file("order.json"), &j); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -172,7 +173,7 @@ func (a Agent) runAcceptedTask(ctx context.Context, r *Report) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		*r = Report{Order: j.ID, Problem: r.Problem}
+		*r = upkeepapi.Report{Order: j.ID, Problem: r.Problem}
 		if j.Change != nil {
 			r.Before, r.OneWay = j.Change.Before, j.Change.OneWay
 		}
@@ -190,19 +191,19 @@ func (a Agent) runAcceptedTask(ctx context.Context, r *Report) error {
 }
 
 func (a Agent) runAction(ctx context.Context, j *acceptedTask) (err error) {
-	if j.Apt != nil && j.Act != Reboot {
+	if j.Apt != nil && j.Act != upkeepapi.Reboot {
 		// An installation that has begun must finish or roll back in any case.
 		if err := a.writeAptConfig(j.Apt); err != nil && j.Change == nil {
 			return fmt.Errorf("apt was not run, because its sources may be wrong: %w", err)
 		}
 	}
 	switch j.Act {
-	case Preflight:
+	case upkeepapi.Preflight:
 		j.Change, err = a.planAndDownload(j.Task)
 		return err
-	case Install:
+	case upkeepapi.Install:
 		return a.install(ctx, j)
-	case Reboot:
+	case upkeepapi.Reboot:
 		if j.Boot != bootID() {
 			return a.waitForHealthyDaemon(ctx)
 		}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
@@ -51,7 +52,7 @@ func TestInstall_RollsBackUnlessTaskIsIrreversible(t *testing.T) {
 	for _, oneWay := range []bool{false, true} {
 		calls, a := installFailingAptAndDpkg(t), newAgent(t)
 		writeFile(t, a.file("old/controld_1_amd64.deb"), "")
-		err := a.install(t.Context(), &acceptedTask{Task: Task{Act: Install, OneWay: oneWay}, Change: &packageChange{To: Versions{"controld": "2"}}})
+		err := a.install(t.Context(), &acceptedTask{Task: upkeepapi.Task{Act: upkeepapi.Install, OneWay: oneWay}, Change: &packageChange{To: upkeepapi.Versions{"controld": "2"}}})
 		if rolledBack := strings.Contains(calls(), "controld_1_amd64.deb"); rolledBack == oneWay || err == nil || strings.Contains(err.Error(), "store format") != oneWay {
 			t.Errorf("one-way %t: rolled back %t with the error %v, want %t", oneWay, rolledBack, err, !oneWay)
 		}
@@ -64,7 +65,7 @@ func TestInstall_RollsBackUnlessTaskIsIrreversible(t *testing.T) {
 func TestApt_ListsAreFetchedWhenAnUpgradeBringsThePeerPassword(t *testing.T) {
 	calls, a := installFailingAptAndDpkg(t), newAgent(t)
 	for range 2 {
-		must(t, a.setUpApt(DesiredState{Upgrading: true, Apt: &Apt{Password: "node", PeerPassword: "peer"}}))
+		must(t, a.setUpApt(upkeepapi.DesiredState{Upgrading: true, Apt: &upkeepapi.Apt{Password: "node", PeerPassword: "peer"}}))
 	}
 	if got := strings.Count(calls(), " update\n"); got != 1 {
 		t.Errorf("got %d calls of apt-get update, want 1", got)
@@ -80,7 +81,7 @@ func TestApt_NodedKeepsPeerPasswordWhileHostIsPeer(t *testing.T) {
 	}))
 	defer server.Close()
 	root := t.TempDir()
-	node := Apt{Peers: []string{server.Listener.Addr().String()}, Password: "node", CA: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})}
+	node := upkeepapi.Apt{Peers: []string{server.Listener.Addr().String()}, Password: "node", CA: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})}
 	peer := node
 	peer.PeerPassword = "peer"
 	sent := func() string {
@@ -97,13 +98,13 @@ func TestApt_NodedKeepsPeerPasswordWhileHostIsPeer(t *testing.T) {
 		return string(b)
 	}
 	writeFile(t, filepath.Join(root, peerIdentityFile), "{}")
-	must(t, peer.write(root))
-	must(t, node.write(root))
+	must(t, writeApt(peer, root))
+	must(t, writeApt(node, root))
 	if got := sent(); got != "peer" {
 		t.Errorf("on a peer: apt sent %q, want the peer's password", got)
 	}
 	must(t, os.Remove(filepath.Join(root, peerIdentityFile)))
-	must(t, node.write(root))
+	must(t, writeApt(node, root))
 	if _, err := os.Stat(filepath.Join(root, PeerAuthFile)); sent() != "node" || !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("on a former peer: apt sent %q (the peer's file: %v), want the node's password and no file", sent(), err)
 	}
@@ -112,8 +113,8 @@ func TestApt_NodedKeepsPeerPasswordWhileHostIsPeer(t *testing.T) {
 func TestApt_PeerWithAnotherStateDirKeepsItsPassword(t *testing.T) {
 	root := t.TempDir()
 	writeFile(t, root+"/etc/controld/admin.kubeconfig", "")
-	must(t, Apt{Peers: []string{"192.0.2.1:6443"}, Password: "node", PeerPassword: "peer"}.write(root))
-	must(t, Apt{Peers: []string{"192.0.2.1:6443"}, Password: "node"}.write(root))
+	must(t, writeApt(upkeepapi.Apt{Peers: []string{"192.0.2.1:6443"}, Password: "node", PeerPassword: "peer"}, root))
+	must(t, writeApt(upkeepapi.Apt{Peers: []string{"192.0.2.1:6443"}, Password: "node"}, root))
 	if _, err := os.Stat(filepath.Join(root, PeerAuthFile)); err != nil {
 		t.Errorf("after noded wrote apt's files: got %v, want the peer's password kept", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/host/osrelease"
@@ -43,31 +44,12 @@ const (
 	legacySuite = "debian-bookworm"
 )
 
-// Apt is the configuration that a host's apt needs to use the supply.
-type Apt struct {
-	Peers   []string `json:"peers"` // HOST:PORT
-	CA      []byte   `json:"ca"`
-	Keyring []byte   `json:"keyring"`
-	// Password gives read access to all packages except applications, and to nothing else. A password is needed because
-	// apt's downloader runs as a user who cannot read the node's key.
-	Password string `json:"password"`
-	// PeerPassword also gives access to application packages, which may contain Secrets. It is never sent to a node.
-	PeerPassword string `json:"peerPassword,omitempty"`
-	// Version is the version that the peers run. It is pinned, so that a new host does not install a version that is
-	// not rolled out yet or was rolled back.
-	Version string `json:"version,omitempty"`
-	// ServesSuites is true if the peer has a repository for each release. Earlier versions have one for all hosts.
-	ServesSuites bool `json:"servesSuites,omitempty"`
-	// Suites lists the releases for which the supply has packages. Only Script uses it.
-	Suites []string `json:"-"`
-}
-
-// files returns apt's configuration files for a host of the given suite, with the sources list last. apt tries the peers
+// aptFiles returns apt's configuration files for a host of the given suite, with the sources list last. apt tries the peers
 // in any order, and fails over to the next.
 //
 // The suite is part of the mirrors' URLs, not of the sources list, from which apt names its package lists. The lists
 // thus stay valid during an upgrade, while an old and a new daemon on one host both write these files.
-func (a Apt) files(suite string) []atomicfile.File {
+func aptFiles(a upkeepapi.Apt, suite string) []atomicfile.File {
 	repository := AptPath
 	if a.ServesSuites {
 		repository += "suites/" + suite + "/"
@@ -93,15 +75,15 @@ func (a Apt) files(suite string) []atomicfile.File {
 		{Path: mirrorsFile, Data: []byte(mirrors), Mode: 0o644},
 		{Path: "/etc/apt/apt.conf.d/60tripod-supply", Data: []byte(conf), Mode: 0o644},
 		{Path: "/etc/apt/auth.conf.d/tripod-supply.conf", Data: []byte(auth), Mode: 0o600},
-		{Path: "/etc/apt/preferences.d/tripod-supply", Data: []byte(mark + a.preferences(suite)), Mode: 0o644},
+		{Path: "/etc/apt/preferences.d/tripod-supply", Data: []byte(mark + aptPreferences(a, suite)), Mode: 0o644},
 		{Path: sourcesFile, Data: []byte(sources), Mode: 0o644},
 	}...)
 }
 
-// preferences returns the apt pins for a host of the given suite.
-func (a Apt) preferences(suite string) (pins string) {
+// aptPreferences returns the apt pins for a host of the given suite.
+func aptPreferences(a upkeepapi.Apt, suite string) (pins string) {
 	if a.Version != "" {
-		pins += fmt.Sprintf("Package: %s\nPin: version %s\nPin-Priority: 995\n\n", strings.Join(Own, " "), a.Version)
+		pins += fmt.Sprintf("Package: %s\nPin: version %s\nPin-Priority: 995\n\n", strings.Join(upkeepapi.Own, " "), a.Version)
 	}
 	// Prefer Tripod's transitional package to a distribution's kubectl. A priority below 1000 never replaces an installed
 	// kubectl of a higher version.
@@ -113,8 +95,8 @@ func (a Apt) preferences(suite string) (pins string) {
 	return pins
 }
 
-// write updates apt's configuration files under root, for the release that os-release names now.
-func (a Apt) write(root string) error {
+// writeApt updates apt's configuration files under root, for the release that os-release names now.
+func writeApt(a upkeepapi.Apt, root string) error {
 	// The password of a former peer would hide the valid one after the next CA rotation, or in another cluster.
 	if a.PeerPassword == "" && !isPeer(root) {
 		if err := removePeerPassword(root); err != nil {
@@ -122,7 +104,7 @@ func (a Apt) write(root string) error {
 		}
 	}
 	release, _ := osrelease.Read(root) // a host without os-release gets commonSuite
-	for _, f := range a.files(cmp.Or(release.Suite(), commonSuite)) {
+	for _, f := range aptFiles(a, cmp.Or(release.Suite(), commonSuite)) {
 		path := filepath.Join(root, f.Path)
 		if old, _ := os.ReadFile(path); bytes.Equal(old, f.Data) {
 			continue

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 const (
@@ -26,15 +28,15 @@ func (p Place) fileStamp(path string) string {
 }
 
 // writeAptConfig configures apt, and records the result for aptConfigDrifted.
-func (p Place) writeAptConfig(config *Apt) error {
+func (p Place) writeAptConfig(config *upkeepapi.Apt) error {
 	stamps := map[string]string{}
 	for _, path := range []string{"/etc/os-release", "/usr/lib/os-release", PeerAuthFile} {
 		stamps[path] = p.fileStamp(path)
 	}
-	if err := config.write(p.Root); err != nil {
+	if err := writeApt(*config, p.Root); err != nil {
 		return err
 	}
-	for _, f := range config.files(commonSuite) { // the paths are the same for every suite
+	for _, f := range aptFiles(*config, commonSuite) { // the paths are the same for every suite
 		stamps[f.Path] = p.fileStamp(f.Path)
 	}
 	return writeJSON(filepath.Join(p.Root, aptStampsFile), stamps, 0o644)

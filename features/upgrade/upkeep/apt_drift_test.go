@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 func TestTaskRelay_RepairsAptConfiguration(t *testing.T) {
@@ -23,19 +25,19 @@ func TestTaskRelay_RepairsAptConfiguration(t *testing.T) {
 		"release upgraded": {func(p Place) error {
 			return os.WriteFile(p.Root+"/etc/os-release", []byte("ID=debian\nVERSION_CODENAME=trixie\n"), 0o644)
 		}, true},
-		"written by the other daemon": {func(p Place) error { return p.writeAptConfig(&Apt{Version: "0.22"}) }, false},
+		"written by the other daemon": {func(p Place) error { return p.writeAptConfig(&upkeepapi.Apt{Version: "0.22"}) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a := newAgent(t)
 				writeFile(t, a.Root+"/etc/os-release", "ID=debian\nVERSION_CODENAME=bookworm\n")
 				must(t, os.MkdirAll(filepath.Dir(a.desiredStateFile()), 0o755))
-				go TaskRelay{Place: a.Place, Log: a.Log, Tell: func(context.Context, Report) error { return nil },
-					Next: func(ctx context.Context, after string) (DesiredState, error) {
+				go TaskRelay{Place: a.Place, Log: a.Log, Tell: func(context.Context, upkeepapi.Report) error { return nil },
+					Next: func(ctx context.Context, after string) (upkeepapi.DesiredState, error) {
 						if after != "" {
 							<-ctx.Done()
 						}
-						return DesiredState{Tag: "unchanged", Apt: &Apt{Version: "0.1"}}, ctx.Err()
+						return upkeepapi.DesiredState{Tag: "unchanged", Apt: &upkeepapi.Apt{Version: "0.1"}}, ctx.Err()
 					}}.Run(t.Context())
 				// agentRunsWithin stands in for the systemd path unit.
 				agentRunsWithin := func(d time.Duration) bool {
@@ -71,7 +73,7 @@ func TestTask_RunsAptOnlyWithRepairedSources(t *testing.T) {
 	for _, repairable := range []bool{true, false} {
 		calls, a := installFailingAptAndDpkg(t), newAgent(t)
 		must(t, os.MkdirAll(a.Dir(), 0o755))
-		must(t, a.applyDesiredState(DesiredState{Apt: &Apt{}, Order: &Task{ID: "id", Act: Preflight}}, &Report{}))
+		must(t, a.applyDesiredState(upkeepapi.DesiredState{Apt: &upkeepapi.Apt{}, Order: &upkeepapi.Task{ID: "id", Act: upkeepapi.Preflight}}, &upkeepapi.Report{}))
 		must(t, os.Remove(a.Root+sourcesFile))
 		if !repairable {
 			must(t, os.Mkdir(a.Root+sourcesFile, 0o755))

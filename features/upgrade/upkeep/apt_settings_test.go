@@ -3,11 +3,13 @@ package upkeep
 import (
 	"testing"
 	"testing/synctest"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 func TestMergeAptSettings_OnlyATaskKeepsItsOwnSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		states, settings, merged := make(chan DesiredState), make(chan *Apt), make(chan DesiredState, 1)
+		states, settings, merged := make(chan upkeepapi.DesiredState), make(chan *upkeepapi.Apt), make(chan upkeepapi.DesiredState, 1)
 		go mergeAptSettings(t.Context(), states, settings, merged)
 		wantVersion := func(want string) {
 			t.Helper()
@@ -20,17 +22,17 @@ func TestMergeAptSettings_OnlyATaskKeepsItsOwnSettings(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		}
-		states <- DesiredState{Tag: "a", Apt: &Apt{Version: "stale"}}
+		states <- upkeepapi.DesiredState{Tag: "a", Apt: &upkeepapi.Apt{Version: "stale"}}
 		wantVersion("no update")
-		settings <- &Apt{Version: "1"}
+		settings <- &upkeepapi.Apt{Version: "1"}
 		wantVersion("1")
-		settings <- &Apt{Version: "1"}
+		settings <- &upkeepapi.Apt{Version: "1"}
 		wantVersion("no update")
-		states <- DesiredState{Tag: "b", Apt: &Apt{Version: "2"}, Order: &Task{}}
+		states <- upkeepapi.DesiredState{Tag: "b", Apt: &upkeepapi.Apt{Version: "2"}, Order: &upkeepapi.Task{}}
 		wantVersion("2")
-		settings <- &Apt{Version: "3"}
+		settings <- &upkeepapi.Apt{Version: "3"}
 		wantVersion("no update")
-		states <- DesiredState{Tag: "c", Apt: &Apt{Version: "stale"}}
+		states <- upkeepapi.DesiredState{Tag: "c", Apt: &upkeepapi.Apt{Version: "stale"}}
 		wantVersion("3")
 	})
 }

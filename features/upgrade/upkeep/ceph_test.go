@@ -3,6 +3,8 @@ package upkeep
 import (
 	"os"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 func TestCheckKeepsCephRelease_RefusesOnlyAnotherMajorVersionOfADaemon(t *testing.T) {
@@ -18,7 +20,7 @@ func TestCheckKeepsCephRelease_RefusesOnlyAnotherMajorVersionOfADaemon(t *testin
 		{"ceph-mon", "16.2.11+ds-2", "1:16.2.15+ds-0+deb12u1", false},
 		{"ceph-common", "16.2.15", "18.2.7", false},
 	} {
-		change := packageChange{Before: Versions{c.name: c.from}, To: Versions{c.name: c.to}}
+		change := packageChange{Before: upkeepapi.Versions{c.name: c.from}, To: upkeepapi.Versions{c.name: c.to}}
 		must(t, change.checkKeepsCephRelease(unused))
 		if err := change.checkKeepsCephRelease(used); (err != nil) != c.wantRefused {
 			t.Errorf("%+v: got %v", c, err)

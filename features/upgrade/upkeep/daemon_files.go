@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 const maxDesiredStateSize = 4 << 20
@@ -40,7 +42,7 @@ func WithDaemonSocket(path string, use func(path string) error) error {
 }
 
 // readDesiredState reads the daemon's file. The caller must validate the values.
-func readDesiredState(path string) (desired DesiredState, err error) {
+func readDesiredState(path string) (desired upkeepapi.DesiredState, err error) {
 	err = withDaemonFile(path, unix.S_IFREG, func(path string) error {
 		f, err := os.Open(path)
 		if err != nil {

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // newKubectlHost returns a host whose supply has version 0.1, packaged as before tripod-kubectl existed, and versions 0.2
@@ -36,7 +38,7 @@ func newKubectlHost(t *testing.T, pinned string) packageHost {
 		h.publish("supply", "tripod-kubectl", v, fields("tripod-kubectl", v),
 			program("tripod-kubectl", v)+"; for f in postinst prerm triggers; do install '"+dir+"'/tripod-kubectl.$f DEBIAN/$f; done")
 	}
-	must(t, Apt{Version: pinned}.write(h.Root))
+	must(t, writeApt(upkeepapi.Apt{Version: pinned}, h.Root))
 	h.run("apt-get update")
 	return h
 }
@@ -48,8 +50,8 @@ func (h packageHost) wantKubectl(when, version string) {
 	}
 }
 
-func upgradeTo(version string) Task {
-	return Task{Packages: Versions{"controld": version, "kubectl": version, "tripod-kubectl": version}}
+func upgradeTo(version string) upkeepapi.Task {
+	return upkeepapi.Task{Packages: upkeepapi.Versions{"controld": version, "kubectl": version, "tripod-kubectl": version}}
 }
 
 func TestKubectl_InstallBesideMirrorGivesTripodsVersion(t *testing.T) {
@@ -67,12 +69,12 @@ func TestKubectl_InstallBesideMirrorGivesTripodsVersion(t *testing.T) {
 func TestKubectl_UpgradeAndRollbackAcrossTheRename(t *testing.T) {
 	h := newKubectlHost(t, "0.1")
 	h.run("apt-get -y install controld kubectl")
-	releasedTask := Task{Packages: Versions{"controld": "0.3", "kubectl": "0.3"}} // an earlier leader knows no other names
+	releasedTask := upkeepapi.Task{Packages: upkeepapi.Versions{"controld": "0.3", "kubectl": "0.3"}} // an earlier leader knows no other names
 	h.apply(releasedTask)
 	h.wantKubectl("after the upgrade", "0.3")
 	must(t, h.rollBack())
 	h.wantKubectl("after the automatic rollback", "0.1")
-	h.apply(Task{Packages: h.apply(releasedTask).Before, RollbackFrom: "0.3"})
+	h.apply(upkeepapi.Task{Packages: h.apply(releasedTask).Before, RollbackFrom: "0.3"})
 	h.wantKubectl("after the requested rollback", "0.1")
 	h.run("apt-get -y autoremove; test ! -e usr/bin/tripod-kubectl")
 	h.wantKubectl("after autoremove", "0.1")
@@ -95,7 +97,7 @@ func TestKubectl_BothPackagesAreUpgradedAndRolledBack(t *testing.T) {
 func TestKubectl_ForeignPackageIsLeftAlone(t *testing.T) {
 	h := newKubectlHost(t, "0.2")
 	h.run("apt-get -y install controld; apt-get -y install kubectl=1.32; apt-get -y install controld kubectl")
-	if got, want := h.apply(upgradeTo("0.3")).To, (Versions{"controld": "0.3", "tripod-kubectl": "0.3"}); !maps.Equal(got, want) {
+	if got, want := h.apply(upgradeTo("0.3")).To, (upkeepapi.Versions{"controld": "0.3", "tripod-kubectl": "0.3"}); !maps.Equal(got, want) {
 		t.Errorf("got the changes %v, want %v", got, want)
 	}
 	h.wantKubectl("after the upgrade", "1.32")
@@ -109,8 +111,8 @@ func TestKubectl_ForeignPackageIsLeftAlone(t *testing.T) {
 func TestUpgrade_LeavesOtherPackagesOfTheSource(t *testing.T) {
 	h := newKubectlHost(t, "0.2")
 	h.run("apt-get -y install controld tripod-kubectl")
-	must(t, Apt{Version: "0.3"}.write(h.Root))
-	h.apply(Task{Packages: Versions{"tripod-kubectl": "0.3"}})
+	must(t, writeApt(upkeepapi.Apt{Version: "0.3"}, h.Root))
+	h.apply(upkeepapi.Task{Packages: upkeepapi.Versions{"tripod-kubectl": "0.3"}})
 	h.wantKubectl("after the upgrade", "0.3")
 	if got := installedVersions("controld")["controld"]; got != "0.2" {
 		t.Errorf("got controld %s, want 0.2", got)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
@@ -63,7 +64,7 @@ func (h packageHost) publish(repository, name, version, fields, fill string) {
 }
 
 // apply downloads and installs the packages of a task.
-func (h packageHost) apply(task Task) *packageChange {
+func (h packageHost) apply(task upkeepapi.Task) *packageChange {
 	h.t.Helper()
 	c, err := h.planAndDownload(task)
 	must(h.t, err)

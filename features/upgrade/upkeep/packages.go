@@ -14,13 +14,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // packageChange lists the package versions that a Task changes on this host.
 type packageChange struct {
-	To     Versions `json:"to"`
-	Before Versions `json:"before"`
-	OneWay []string `json:"oneWay,omitempty"`
+	To     upkeepapi.Versions `json:"to"`
+	Before upkeepapi.Versions `json:"before"`
+	OneWay []string           `json:"oneWay,omitempty"`
 }
 
 // runWithLockRetry runs a program, and retries while apt or dpkg is locked. It takes no context, because dpkg should not be
@@ -81,7 +83,7 @@ func (a Agent) runAptGet(dir string, args ...string) (string, error) {
 }
 
 // installArgs returns the apt-get arguments that install the given package versions.
-func installArgs(to Versions, more ...string) []string {
+func installArgs(to upkeepapi.Versions, more ...string) []string {
 	args := append(more, "--allow-downgrades", "--no-remove", "--only-upgrade", "install", "--")
 	for _, name := range slices.Sorted(maps.Keys(to)) {
 		args = append(args, name+"="+to[name])
@@ -91,9 +93,9 @@ func installArgs(to Versions, more ...string) []string {
 
 // installedVersions returns the versions of those named packages that are installed. It omits a kubectl that is not
 // Tripod's, so that upgrades ignore it.
-func installedVersions(names ...string) Versions {
+func installedVersions(names ...string) upkeepapi.Versions {
 	out, _ := runWithLockRetry("dpkg-query", append([]string{"-W", "-f=${db:Status-Status} ${Package} ${Version} ${source:Package}\n", "--"}, names...)...) // fails if any package is not installed
-	have := Versions{}
+	have := upkeepapi.Versions{}
 	for line := range strings.Lines(out) {
 		f := strings.Fields(line)
 		if len(f) != 4 || f[0] == "not-installed" || f[0] == "config-files" {
@@ -111,7 +113,7 @@ var simulatedInstall = regexp.MustCompile(`(?m)^Inst (\S+) (?:\[(\S+)\] )?\((\S+
 // dryRunAptGet does a dry run of apt-get, and returns the packages that it would change or newly install.
 func (a Agent) dryRunAptGet(args ...string) (*packageChange, error) {
 	out, err := a.runAptGet("new", append([]string{"--simulate"}, args...)...)
-	c := &packageChange{To: Versions{}, Before: Versions{}}
+	c := &packageChange{To: upkeepapi.Versions{}, Before: upkeepapi.Versions{}}
 	for _, m := range simulatedInstall.FindAllStringSubmatch(out, -1) {
 		if m[2] == "" {
 			c.OneWay = append(c.OneWay, m[1]) // not undone: a new kernel still boots after its metapackage is rolled back
@@ -126,11 +128,11 @@ func (a Agent) dryRunAptGet(args ...string) (*packageChange, error) {
 // of those.
 func isSystemPackage(name string) bool {
 	_, err := os.Stat("/usr/share/tripod/applications/" + name)
-	return err != nil && !slices.Contains(Own, name)
+	return err != nil && !slices.Contains(upkeepapi.Own, name)
 }
 
 // planAndDownload computes the changes of a Task, and downloads the new packages and the installed versions for rollback.
-func (a Agent) planAndDownload(task Task) (*packageChange, error) {
+func (a Agent) planAndDownload(task upkeepapi.Task) (*packageChange, error) {
 	if out, _ := runWithLockRetry("dpkg", "--audit"); strings.Contains(out, "The following packages") && !strings.Contains(out, "locked the database") {
 		return nil, fmt.Errorf("an earlier dpkg run was interrupted: run `dpkg --configure -a` on that host\n%s", lastLines(out, 5))
 	}
@@ -142,7 +144,7 @@ func (a Agent) planAndDownload(task Task) (*packageChange, error) {
 	if err := a.checkRollback(task, installed); err != nil {
 		return nil, err
 	}
-	want := Versions{}
+	want := upkeepapi.Versions{}
 	for name, version := range installed {
 		if to, ok := task.Packages[name]; ok && to != version {
 			want[name] = to
@@ -188,11 +190,11 @@ func (a Agent) downloadRollbackPackages(c *packageChange) error {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Before)) {
-		_, err := a.runAptGet("old", installArgs(Versions{name: c.Before[name]}, "--download-only", "--reinstall")...)
+		_, err := a.runAptGet("old", installArgs(upkeepapi.Versions{name: c.Before[name]}, "--download-only", "--reinstall")...)
 		if files, _ := filepath.Glob(filepath.Join(a.file("old"), strings.Split(name, ":")[0]+"_*.deb")); len(files) > 0 {
 			continue
 		}
-		if installedVersions(Own...)[name] != "" {
+		if installedVersions(upkeepapi.Own...)[name] != "" {
 			return errors.Join(fmt.Errorf("a rollback to %s %s would be impossible: add the bundle with that version using `controld supply add`", name, c.Before[name]), err)
 		}
 		c.OneWay = append(c.OneWay, name)

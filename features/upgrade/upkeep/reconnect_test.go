@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // A restore reverts the cluster's copy of the report, often without changing the desired state.
@@ -15,17 +17,17 @@ func TestTaskRelay_RepeatsReportAfterReconnect(t *testing.T) {
 		a := newAgent(t)
 		writeFile(t, a.file("report.json"), "{}")
 		must(t, os.MkdirAll(filepath.Dir(a.desiredStateFile()), 0o755))
-		reports, disconnect := make(chan Report, 2), make(chan error)
-		go TaskRelay{Place: a.Place, Log: a.Log, Tell: func(_ context.Context, r Report) error { reports <- r; return nil },
-			Next: func(ctx context.Context, after string) (DesiredState, error) {
+		reports, disconnect := make(chan upkeepapi.Report, 2), make(chan error)
+		go TaskRelay{Place: a.Place, Log: a.Log, Tell: func(_ context.Context, r upkeepapi.Report) error { reports <- r; return nil },
+			Next: func(ctx context.Context, after string) (upkeepapi.DesiredState, error) {
 				if after == "" {
-					return DesiredState{Tag: "unchanged"}, nil
+					return upkeepapi.DesiredState{Tag: "unchanged"}, nil
 				}
 				select {
 				case err := <-disconnect:
-					return DesiredState{}, err
+					return upkeepapi.DesiredState{}, err
 				case <-ctx.Done():
-					return DesiredState{}, ctx.Err()
+					return upkeepapi.DesiredState{}, ctx.Err()
 				}
 			}}.Run(t.Context())
 		<-reports

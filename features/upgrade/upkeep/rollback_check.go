@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // systemUpgradesFile maps NAME=VERSION to the version that a system upgrade replaced it with. It is kept on the host,
@@ -25,7 +27,7 @@ func (a Agent) recordSystemUpgrade(c *packageChange) error {
 }
 
 // checkRollback returns an error if a task would roll back a package that has been changed again since the upgrade.
-func (a Agent) checkRollback(task Task, installed Versions) error {
+func (a Agent) checkRollback(task upkeepapi.Task, installed upkeepapi.Versions) error {
 	upgrades := a.readSystemUpgrades()
 	for _, name := range slices.Sorted(maps.Keys(task.Packages)) {
 		have, want := installed[name], task.Packages[name]

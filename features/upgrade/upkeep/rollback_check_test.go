@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 func TestRollback_RefusedIfPackageChangedSinceUpgrade(t *testing.T) {
@@ -21,12 +23,12 @@ func TestRollback_RefusedIfPackageChangedSinceUpgrade(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	h.Serves = func(context.Context) error { cancel(); return nil } // there is no daemon to wait for
-	if err := h.install(ctx, &acceptedTask{Task: Task{System: true}}); !errors.Is(err, context.Canceled) {
+	if err := h.install(ctx, &acceptedTask{Task: upkeepapi.Task{System: true}}); !errors.Is(err, context.Canceled) {
 		t.Fatalf("system upgrade: got %v, want it to reach the health check", err)
 	}
-	for name, task := range map[string]Task{
-		"controld": {Packages: Versions{"controld": "1"}, RollbackFrom: "2"},
-		"libsite":  {Packages: Versions{"libsite": "1"}},
+	for name, task := range map[string]upkeepapi.Task{
+		"controld": {Packages: upkeepapi.Versions{"controld": "1"}, RollbackFrom: "2"},
+		"libsite":  {Packages: upkeepapi.Versions{"libsite": "1"}},
 	} {
 		if c, err := h.planAndDownload(task); err != nil || c.To[name] != "1" {
 			t.Errorf("%s: got %+v, %v, want a rollback to 1", name, c, err)

@@ -4,6 +4,8 @@ import (
 	"encoding/base64"
 	"fmt"
 	"strings"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 // setupScript is the frame of Apt.Script. It must work with uutils, whose install cannot overwrite a file from standard
@@ -51,12 +53,12 @@ echo 'apt is configured for the supply. Next: apt-get install noded (for a peer:
 setup
 `
 
-// Script returns a shell script that configures apt on a host without Tripod, for that host's release. It can be run
+// SetupScript returns a shell script that configures apt on a host without Tripod, for that host's release. It can be run
 // again. If its download is truncated, the script does nothing.
-func (a Apt) Script() string {
+func SetupScript(a upkeepapi.Apt) string {
 	var files strings.Builder
 	fmt.Fprintf(&files, "[ -e %s ] || [ -e %s ] || rm -f %s", peerIdentityFile, adminKubeconfig, PeerAuthFile)
-	for _, f := range a.files(commonSuite) {
+	for _, f := range aptFiles(a, commonSuite) {
 		fmt.Fprintf(&files, "\nwrite_file %o %s <<END\n%s\nEND", f.Mode, f.Path, base64.StdEncoding.EncodeToString(f.Data))
 	}
 	return strings.NewReplacer("@FILES@", files.String(), "@MIRRORS@", mirrorsFile, "@COMMON@", commonSuite,

@@ -6,25 +6,26 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // runSetupScript runs the script with its files below root. install always fails, as that of uutils does on a second
 // run. apt-get behaves like version 2.0: it rejects --error-on, prints aptOutput and succeeds.
-func runSetupScript(t *testing.T, a Apt, root, aptOutput string) (string, error) {
+func runSetupScript(t *testing.T, a upkeepapi.Apt, root, aptOutput string) (string, error) {
 	t.Helper()
 	writeFile(t, root+"/bin/id", "#!/bin/sh\necho 0\n")
 	writeFile(t, root+"/bin/install", "#!/bin/sh\nexit 1\n")
 	writeFile(t, root+"/bin/apt-get", "#!/bin/sh\ncase $* in *--error-on*) exit 100 ;; esac\necho '"+aptOutput+"'\n")
 	c := exec.CommandContext(t.Context(), "sh")
-	c.Stdin = strings.NewReader(strings.NewReplacer(" /etc/", " "+root+"/etc/", " /usr/", " "+root+"/usr/", " /var/", " "+root+"/var/").Replace(a.Script()))
+	c.Stdin = strings.NewReader(strings.NewReplacer(" /etc/", " "+root+"/etc/", " /usr/", " "+root+"/usr/", " /var/", " "+root+"/var/").Replace(SetupScript(a)))
 	c.Env = []string{"PATH=" + root + "/bin:" + os.Getenv("PATH")}
 	out, err := c.CombinedOutput()
 	return string(out), err
 }
 
 func TestApt_ScriptAndAgentFollowOSRelease(t *testing.T) {
-	a := Apt{Peers: []string{"192.0.2.1:6443", "192.0.2.2:6443"}, CA: []byte("ca"), Keyring: []byte{0, 255}, Password: "node", ServesSuites: true, Suites: []string{"debian-bookworm", "debian-trixie"}}
+	a := upkeepapi.Apt{Peers: []string{"192.0.2.1:6443", "192.0.2.2:6443"}, CA: []byte("ca"), Keyring: []byte{0, 255}, Password: "node", ServesSuites: true, Suites: []string{"debian-bookworm", "debian-trixie"}}
 	byScript, byAgent := t.TempDir(), t.TempDir()
 	for _, tc := range []struct{ osRelease, suite, warning string }{
 		{"ID=debian\nVERSION_CODENAME=bookworm\n", "debian-bookworm", ""},
@@ -34,13 +35,13 @@ func TestApt_ScriptAndAgentFollowOSRelease(t *testing.T) {
 	} {
 		writeFile(t, byScript+"/etc/os-release", tc.osRelease)
 		writeFile(t, byAgent+"/etc/os-release", tc.osRelease)
-		must(t, a.write(byAgent))
+		must(t, writeApt(a, byAgent))
 		out, err := runSetupScript(t, a, byScript, "")
 		if err != nil || !strings.Contains(out, tc.warning) || strings.Contains(out, "Warning") != (tc.warning != "") {
 			t.Fatalf("%s: got %v and %q, want success with the warning %q", tc.suite, err, out, tc.warning)
 		}
 		for _, root := range []string{byScript, byAgent} {
-			for _, want := range a.files(tc.suite) {
+			for _, want := range aptFiles(a, tc.suite) {
 				got, err := os.ReadFile(root + want.Path)
 				must(t, err)
 				info, err := os.Stat(root + want.Path)
@@ -57,7 +58,7 @@ func TestApt_ScriptAndAgentFollowOSRelease(t *testing.T) {
 }
 
 func TestScript_FailsIfOldAptOnlyWarns(t *testing.T) {
-	if out, err := runSetupScript(t, Apt{}, t.TempDir(), "W: Failed to fetch InRelease"); err == nil || !strings.Contains(out, "cannot read the supply") {
+	if out, err := runSetupScript(t, upkeepapi.Apt{}, t.TempDir(), "W: Failed to fetch InRelease"); err == nil || !strings.Contains(out, "cannot read the supply") {
 		t.Errorf("got %v and %q, want a failure", err, out)
 	}
 }
@@ -68,7 +69,7 @@ func TestApt_PeerWithoutSuitesGivesSystemPackagesOnlyToDebian12(t *testing.T) {
 	for codename, want := range map[string]int{"bookworm": 2, "trixie": 1} {
 		root := t.TempDir()
 		writeFile(t, root+"/etc/os-release", "ID=debian\nVERSION_CODENAME="+codename+"\n")
-		must(t, Apt{Version: "1"}.write(root))
+		must(t, writeApt(upkeepapi.Apt{Version: "1"}, root))
 		const fields = "\nVersion: 1\nArchitecture: all\n\n"
 		lists := root + "/var/lib/apt/lists/_etc_apt_tripod-supply_mirrors_._"
 		writeFile(t, lists+"Release", "Origin: Tripod supply\n")

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
@@ -50,26 +51,26 @@ func writeJSON(path string, v any, mode os.FileMode) error {
 type TaskRelay struct {
 	Place
 	// Next long-polls for a DesiredState whose Tag differs from after.
-	Next func(ctx context.Context, after string) (DesiredState, error)
+	Next func(ctx context.Context, after string) (upkeepapi.DesiredState, error)
 	// Tell sends a Report to the cluster.
-	Tell func(context.Context, Report) error
+	Tell func(context.Context, upkeepapi.Report) error
 	Log  *slog.Logger
 	// AptSettings, if set, delivers the apt settings that replace those from Next while there is no task. A task keeps
 	// the settings that came with it, so that it cannot overtake them.
-	AptSettings <-chan *Apt
+	AptSettings <-chan *upkeepapi.Apt
 }
 
 // Run relays desired states and reports until ctx is cancelled. It polls the report file only while a task is pending
 // or shortly after a change. It passes the desired state to the Agent again if apt's configuration has drifted.
 func (c TaskRelay) Run(ctx context.Context) {
-	updates := make(chan DesiredState)
+	updates := make(chan upkeepapi.DesiredState)
 	go c.watchDesiredState(ctx, updates)
 	if c.AptSettings != nil {
-		merged := make(chan DesiredState)
+		merged := make(chan upkeepapi.DesiredState)
 		go mergeAptSettings(ctx, updates, c.AptSettings, merged)
 		updates = merged
 	}
-	var desired DesiredState
+	var desired upkeepapi.DesiredState
 	var reported []byte
 	var poll <-chan time.Time
 	var written time.Time
@@ -97,7 +98,7 @@ func (c TaskRelay) Run(ctx context.Context) {
 			err, written = writeJSON(c.desiredStateFile(), desired, 0o600), time.Now()
 			delivered = err == nil
 		}
-		var r Report
+		var r upkeepapi.Report
 		if b, _ := os.ReadFile(c.file("report.json")); json.Unmarshal(b, &r) == nil && !bytes.Equal(b, reported) && err == nil {
 			if err = c.Tell(ctx, r); err == nil {
 				reported = b
@@ -117,15 +118,15 @@ func (c TaskRelay) Run(ctx context.Context) {
 
 // mergeAptSettings implements TaskRelay.AptSettings. It sends no incomplete state, because the Agent would remove apt's
 // configuration or the downloaded packages.
-func mergeAptSettings(ctx context.Context, states <-chan DesiredState, settings <-chan *Apt, merged chan<- DesiredState) {
-	var state DesiredState
-	var apt *Apt
+func mergeAptSettings(ctx context.Context, states <-chan upkeepapi.DesiredState, settings <-chan *upkeepapi.Apt, merged chan<- upkeepapi.DesiredState) {
+	var state upkeepapi.DesiredState
+	var apt *upkeepapi.Apt
 	var aptKnown, pending bool
 	for {
 		if aptKnown && state.Order == nil && !reflect.DeepEqual(state.Apt, apt) {
 			state.Apt, pending = apt, true
 		}
-		var out chan<- DesiredState
+		var out chan<- upkeepapi.DesiredState
 		if pending && state.Tag != "" && (aptKnown || state.Order != nil) {
 			out = merged
 		}
@@ -142,7 +143,7 @@ func mergeAptSettings(ctx context.Context, states <-chan DesiredState, settings 
 	}
 }
 
-func (c TaskRelay) watchDesiredState(ctx context.Context, updates chan<- DesiredState) {
+func (c TaskRelay) watchDesiredState(ctx context.Context, updates chan<- upkeepapi.DesiredState) {
 	for tag, pause := "", time.Second; ctx.Err() == nil; {
 		w, err := c.Next(ctx, tag)
 		if err != nil { // no peer is reachable, or it runs the first release; other components report that

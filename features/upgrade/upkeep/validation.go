@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"net/netip"
 	"regexp"
+
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
 
 const (
@@ -25,8 +27,8 @@ var (
 	versionPattern  = regexp.MustCompile(`^[0-9]([A-Za-z0-9.+~:-]{0,254}[A-Za-z0-9.+~])?$`)
 )
 
-// validate checks every value that the Agent writes to apt's configuration. A nil Apt is valid.
-func (a *Apt) validate() error {
+// validateApt checks every value that the Agent writes to apt's configuration. A nil Apt is valid.
+func validateApt(a *upkeepapi.Apt) error {
 	switch {
 	case a == nil:
 		return nil
@@ -50,8 +52,8 @@ func (a *Apt) validate() error {
 	return nil
 }
 
-// validate checks every value that the Agent passes to apt-get and dpkg. runAction rejects an unknown action.
-func (t Task) validate() error {
+// validateTask checks every value that the Agent passes to apt-get and dpkg. runAction rejects an unknown action.
+func validateTask(t upkeepapi.Task) error {
 	switch {
 	case !taskIDPattern.MatchString(t.ID):
 		return fmt.Errorf("%.80q is not a task ID", t.ID)

@@ -11,14 +11,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply/apt"
 )
 
 // validDesiredState returns a state with two CAs and two keys, as during a CA rotation.
-func validDesiredState(t *testing.T) DesiredState {
+func validDesiredState(t *testing.T) upkeepapi.DesiredState {
 	server := httptest.NewTLSServer(nil)
 	server.Close()
-	config := &Apt{Peers: []string{"192.0.2.1:6443", "[2001:db8::1]:6443"}, Password: "0f", PeerPassword: "a1", Version: "0.1.0~991+later"}
+	config := &upkeepapi.Apt{Peers: []string{"192.0.2.1:6443", "[2001:db8::1]:6443"}, Password: "0f", PeerPassword: "a1", Version: "0.1.0~991+later"}
 	for _, name := range []string{"Tripod cluster's supply", strings.Repeat("long", 100)} {
 		key, err := apt.NewKey(name, []byte(name))
 		must(t, err)
@@ -27,24 +28,24 @@ func validDesiredState(t *testing.T) DesiredState {
 		config.Keyring = append(config.Keyring, public...)
 		config.CA = append(config.CA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})...)
 	}
-	return DesiredState{Apt: config, Order: &Task{ID: "ab2c-0-look-0", Act: Preflight, Packages: Versions{"libstdc++6:i386": "1:12.2.0-14+deb12u1"}}}
+	return upkeepapi.DesiredState{Apt: config, Order: &upkeepapi.Task{ID: "ab2c-0-look-0", Act: upkeepapi.Preflight, Packages: upkeepapi.Versions{"libstdc++6:i386": "1:12.2.0-14+deb12u1"}}}
 }
 
 func TestRun_RefusesInvalidValues(t *testing.T) {
-	for name, change := range map[string]func(DesiredState){
-		"valid":                 func(DesiredState) {},
-		"apt: quote in peer":    func(d DesiredState) { d.Apt.Peers[0] = `a "b";:1` },
-		"apt: zone in peer":     func(d DesiredState) { d.Apt.Peers[0] = `[fe80::1%a "b";]:1` },
-		"apt: host name":        func(d DesiredState) { d.Apt.Peers[0] = "mirror.example:443" },
-		"apt: password":         func(d DesiredState) { d.Apt.Password += "\n" },
-		"apt: peer password":    func(d DesiredState) { d.Apt.PeerPassword += " machine" },
-		"apt: version":          func(d DesiredState) { d.Apt.Version += "\nPackage: *" },
-		"apt: CA":               func(d DesiredState) { d.Apt.CA = append(d.Apt.CA, "text"...) },
-		"apt: keyring":          func(d DesiredState) { d.Apt.Keyring = d.Apt.Keyring[:len(d.Apt.Keyring)-1] },
-		"task: ID":              func(d DesiredState) { d.Order.ID = "a\nb" },
-		"task: path as package": func(d DesiredState) { d.Order.Packages["./a.deb"] = "1" },
-		"task: removal suffix":  func(d DesiredState) { d.Order.Packages["noded"] = "1-" },
-		"task: rollback":        func(d DesiredState) { d.Order.RollbackFrom = "*" },
+	for name, change := range map[string]func(upkeepapi.DesiredState){
+		"valid":                 func(upkeepapi.DesiredState) {},
+		"apt: quote in peer":    func(d upkeepapi.DesiredState) { d.Apt.Peers[0] = `a "b";:1` },
+		"apt: zone in peer":     func(d upkeepapi.DesiredState) { d.Apt.Peers[0] = `[fe80::1%a "b";]:1` },
+		"apt: host name":        func(d upkeepapi.DesiredState) { d.Apt.Peers[0] = "mirror.example:443" },
+		"apt: password":         func(d upkeepapi.DesiredState) { d.Apt.Password += "\n" },
+		"apt: peer password":    func(d upkeepapi.DesiredState) { d.Apt.PeerPassword += " machine" },
+		"apt: version":          func(d upkeepapi.DesiredState) { d.Apt.Version += "\nPackage: *" },
+		"apt: CA":               func(d upkeepapi.DesiredState) { d.Apt.CA = append(d.Apt.CA, "text"...) },
+		"apt: keyring":          func(d upkeepapi.DesiredState) { d.Apt.Keyring = d.Apt.Keyring[:len(d.Apt.Keyring)-1] },
+		"task: ID":              func(d upkeepapi.DesiredState) { d.Order.ID = "a\nb" },
+		"task: path as package": func(d upkeepapi.DesiredState) { d.Order.Packages["./a.deb"] = "1" },
+		"task: removal suffix":  func(d upkeepapi.DesiredState) { d.Order.Packages["noded"] = "1-" },
+		"task: rollback":        func(d upkeepapi.DesiredState) { d.Order.RollbackFrom = "*" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			calls, a, desired := installFailingAptAndDpkg(t), newAgent(t), validDesiredState(t)
@@ -52,7 +53,7 @@ func TestRun_RefusesInvalidValues(t *testing.T) {
 			writeFile(t, a.desiredStateFile(), "")
 			must(t, writeJSON(a.desiredStateFile(), desired, 0o600))
 			must(t, a.Run(t.Context()))
-			var r Report
+			var r upkeepapi.Report
 			must(t, readJSON(a.file("report.json"), &r))
 			if want := name != "valid"; strings.Contains(r.Failed, "refused invalid input") != want || (calls() == "") != want {
 				t.Errorf("got the report %+v and the calls %q, want refused=%t", r, calls(), want)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
@@ -31,14 +32,14 @@ func New(p *feature.Peer, schedule snapshot.Config) (*Manager, error) {
 }
 
 // Status returns the state of the schedule for `controld status`.
-func (m *Manager) Status() []snapshot.PlaceStatus { return m.schedule.Status() }
+func (m *Manager) Status() []snapshotapi.PlaceStatus { return m.schedule.Status() }
 
 // SaveCurrent takes a manual snapshot once the store has caught up. Unlike Save, its errors do not suggest --allow-stale.
-func (m *Manager) SaveCurrent(ctx context.Context) (snapshot.File, error) {
+func (m *Manager) SaveCurrent(ctx context.Context) (snapshotapi.File, error) {
 	if err := m.Sync.WaitUntilCurrent(ctx); err != nil {
-		return snapshot.File{}, err
+		return snapshotapi.File{}, err
 	}
-	return m.schedule.Save(snapshot.Manual)
+	return m.schedule.Save(snapshotapi.Manual)
 }
 
 // Origin returns the cluster metadata to record in a snapshot that is taken now.
@@ -72,7 +73,7 @@ func (m *Manager) storeCaughtUp() bool {
 func (m *Manager) Save(ctx context.Context, allowStale bool) (peer.SavedSnapshot, error) {
 	err := m.Sync.WaitUntilCurrent(ctx)
 	if err == nil {
-		f, err := m.schedule.Save(snapshot.Manual)
+		f, err := m.schedule.Save(snapshotapi.Manual)
 		return peer.SavedSnapshot{File: f}, err
 	}
 	if !allowStale {

@@ -8,9 +8,9 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
+	controller "github.com/tripod-cluster/tripod/features/power/controllers/autoscaler"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
 )
 
@@ -27,21 +27,21 @@ func Feature(api feature.API) feature.Feature {
 }
 
 // Config is called whenever the controllers start, which includes every change of the CAs.
-func Config(p *feature.Peer, predictor *whatifpeer.Predictor, fencer *fencingpeer.Manager) (controllers.AutoscalerConfig, error) {
+func Config(p *feature.Peer, predictor *whatifpeer.Predictor, fencer *fencingpeer.Manager) (controller.Config, error) {
 	generations, err := p.PKI.Generations()
 	if err != nil {
-		return controllers.AutoscalerConfig{}, err
+		return controller.Config{}, err
 	}
-	return controllers.AutoscalerConfig{
+	return controller.Config{
 		Simulate: predictor.Simulate, IsWitness: fencer.IsWitness, CAGeneration: generations[0].Number,
-		Upgrade: func() (controllers.UpgradeState, error) {
+		Upgrade: func() (controller.Upgrade, error) {
 			others, err := p.Operations.List(context.Background(), operation.ScaleDown.Rule().WaitsFor...)
 			for _, other := range others {
 				if other.Kind != operation.Poweroff { // A power-off pauses the whole controller, and must not start hosts.
-					return controllers.UpgradeState{InProgress: true, Skip: other.SkippedNodes}, err
+					return controller.Upgrade{InProgress: true, Skip: other.SkippedNodes}, err
 				}
 			}
-			return controllers.UpgradeState{}, err
+			return controller.Upgrade{}, err
 		},
 	}, nil
 }

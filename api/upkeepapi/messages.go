@@ -1,6 +1,28 @@
-package upkeep
+// Package upkeepapi has the messages with which peers assign package tasks to hosts, and hosts report the results.
+package upkeepapi
 
-import "github.com/tripod-cluster/tripod/features/timesync"
+import (
+	"github.com/tripod-cluster/tripod/api/timeapi"
+)
+
+// Apt is the configuration that a host's apt needs to use the supply.
+type Apt struct {
+	Peers   []string `json:"peers"` // HOST:PORT
+	CA      []byte   `json:"ca"`
+	Keyring []byte   `json:"keyring"`
+	// Password gives read access to all packages except applications, and to nothing else. A password is needed because
+	// apt's downloader runs as a user who cannot read the node's key.
+	Password string `json:"password"`
+	// PeerPassword also gives access to application packages, which may contain Secrets. It is never sent to a node.
+	PeerPassword string `json:"peerPassword,omitempty"`
+	// Version is the version that the peers run. It is pinned, so that a new host does not install a version that is
+	// not rolled out yet or was rolled back.
+	Version string `json:"version,omitempty"`
+	// ServesSuites is true if the peer has a repository for each release. Earlier versions have one for all hosts.
+	ServesSuites bool `json:"servesSuites,omitempty"`
+	// Suites lists the releases for which the supply has packages. Only the setup script uses it.
+	Suites []string `json:"-"`
+}
 
 // Path is the API path at which a node gets its DesiredState (GET, with its current Tag as ?after=) and sends its
 // Report (POST).
@@ -19,7 +41,7 @@ type DesiredState struct {
 	// Order is the task to carry out, or nil if there is none.
 	Order *Task `json:"order,omitempty"`
 	// Time is for noded, not for the Agent. It is nil if the peer runs a release without a time service.
-	Time *timesync.Settings `json:"time,omitempty"`
+	Time *timeapi.Settings `json:"time,omitempty"`
 }
 
 // Action is the operation that a Task performs.
