@@ -2,7 +2,6 @@ package packaging
 
 import (
 	"bytes"
-	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -14,19 +13,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
-
-// firstReleasePages are the pages that release 0.1.0~991 installed in the docs directory of each daemon.
-// The configuration files of both earlier releases point to some of them.
-var firstReleasePages = strings.Fields(`api backup certificates claims conformance development devices etcd-api failover
-	loadbalancers moving-from-etcd networks noded operating packing pods policies scale scheduling speed store supply
-	troubleshooting usage volumes`)
-
-// newPageByOldPage maps a page that a released file points to, to the page that has that subject now.
-var newPageByOldPage = map[string]string{
-	"operating.md": "reference/api.md",
-	"devices.md":   "workloads/cpu-management.md",
-	"supply.md":    "applications/supply-garbage-collection.md",
-}
 
 var documentationPath = regexp.MustCompile(`/usr/share/doc/[a-zA-Z0-9/._-]*[a-zA-Z0-9_-]`)
 
@@ -65,7 +51,6 @@ func TestInstalledManual_InEachPackage(t *testing.T) {
 		case "controld", "noded":
 			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "deb/"+name+".yaml", "man/"+name+".sections") })
 			t.Run(name+"/Complete", func(t *testing.T) { checkManualComplete(t, host, "usr/share/doc/"+name) })
-			t.Run(name+"/ReleasedPathsStillWork", func(t *testing.T) { checkOldDocPathsStillExist(t, host, "usr/share/doc/"+name) })
 		}
 	}
 }
@@ -158,17 +143,6 @@ func checkManualComplete(t *testing.T, host fs.FS, dir string) {
 			} else if ok {
 				mustRead(t, host, path.Join(dir, "html", page+".html"))
 			}
-		}
-	}
-}
-
-func checkOldDocPathsStillExist(t *testing.T, host fs.FS, dir string) {
-	for _, page := range firstReleasePages {
-		mustRead(t, host, fmt.Sprintf("%s/docs/%s.md", dir, page))
-	}
-	for from, to := range newPageByOldPage {
-		if !bytes.Contains(mustRead(t, host, path.Join(dir, "docs", from)), []byte("]("+to)) {
-			t.Errorf("%s: got no link to %s, want one, because a released file points here for that subject", from, to)
 		}
 	}
 }

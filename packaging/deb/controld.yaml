@@ -47,7 +47,7 @@
 # api/alpha), for example {MutatingAdmissionPolicy: false} and
 # {resource.k8s.io/v1beta1: true}. Unknown names are rejected. Set these keys and the
 # files below identically on every peer. Files need absolute paths and must be readable by
-# the user controld. See /usr/share/doc/controld/docs/api.md.
+# the user controld. See /usr/share/doc/controld/docs/reference/api.md.
 #featureGates: {}
 #runtimeConfig: {}
 
@@ -95,7 +95,7 @@
 # Unused addresses on the nodes' L2 network for Services of type LoadBalancer: ranges,
 # CIDRs or single addresses, for example ["192.0.2.100-192.0.2.120"]. They form the
 # AddressPool "default"; create other pools with kubectl. The leader's value applies, so
-# set the same value on every peer. See /usr/share/doc/controld/docs/loadbalancers.md.
+# set the same value on every peer. See /usr/share/doc/controld/docs/networking/loadbalancers.md.
 #loadBalancerAddresses: []
 
 # Number of concurrent workers per controller, 1 to 1000, for example {deployment: 10}.
@@ -116,7 +116,7 @@
 # Every peer takes a snapshot of all cluster objects each snapshotInterval (1m to 744h; 0s
 # disables this), and keeps the newest snapshotKeep in snapshotDirectory. Snapshots of
 # other clusters are never deleted. Another directory needs a drop-in for controld.service
-# with ReadWritePaths=. See /usr/share/doc/controld/docs/backup.md.
+# with ReadWritePaths=. See /usr/share/doc/controld/docs/recover/backup.md.
 #snapshotInterval: 1h
 #snapshotKeep: 24
 #snapshotDirectory: /var/lib/controld/snapshots
@@ -159,8 +159,8 @@
 # The supply (the built-in registry and apt repository) is stored on every peer in
 # /var/lib/controld/supply, which may be a separate disk. It uses at most supplyLimit, and
 # leaves 2 GiB of the disk free. Superseded items are deleted when they have been unused
-# for supplyKeep (0s means never). See /usr/share/doc/controld/docs/supply.md and
-# /usr/share/doc/controld/docs/supply-garbage-collection.md.
+# for supplyKeep (0s means never). See /usr/share/doc/controld/docs/applications/supply.md and
+# /usr/share/doc/controld/docs/applications/supply-garbage-collection.md.
 #supplyLimit: 100Gi
 #supplyKeep: 720h
 

@@ -2,7 +2,7 @@
 # change a key, remove the # before it. Then run `systemctl reload noded` for proxy and
 # logLevel, or `systemctl restart noded` for any other key. Pods keep running in both
 # cases. `noded config` prints the values that the next start will use. See
-# /usr/share/doc/noded/docs/noded.md.
+# /usr/share/doc/noded/docs/operate/noded.md.
 # noded keeps its certificates, pods and volumes under /var/lib/noded.
 
 # Name of the Node. If empty, the host joins with its host name and keeps that name.
@@ -93,7 +93,7 @@
 #  idsPerPod: 65536
 
 # The static policy gives exclusive CPUs to Guaranteed containers that request whole CPUs
-# (/usr/share/doc/noded/docs/cpu-management.md). It needs reservedSystemCPUs, for example
+# (/usr/share/doc/noded/docs/workloads/cpu-management.md). It needs reservedSystemCPUs, for example
 # "0-1", or cpu in systemReserved.
 # Options, each "true" or "false": full-pcpus-only, strict-cpu-reservation,
 # distribute-cpus-across-numa, prefer-align-cpus-by-uncorecache.
