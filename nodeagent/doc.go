@@ -29,7 +29,7 @@
 //
 // # Packages
 //
-// The packages below it, one noun each. It wires the first ones; package noded those beside them:
+// The packages below it, one noun each. It wires the first ones; cmd/noded/daemon those beside them:
 //
 //	cri          the runtime client, and pod spec to CRI configuration
 //	pods         the state machine of a pod: observed state to one transition
@@ -72,4 +72,6 @@
 //	hardware     the part that grants what placement plans, and keeps it
 //	podresources  tells programs on the host what each container was granted
 //	crilog       container logs as the runtime writes them, for the server
+//	discard      drops what a fenced node has not yet written to network storage
+//	feature      what a feature provides to noded, and what all features share
 package nodeagent

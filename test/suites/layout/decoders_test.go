@@ -55,8 +55,8 @@ var uncheckedDecoders = map[string]string{
 	"features/restore/restorestate.fewestReplicas":       storedObject,
 	"features/restore/restorestate.readRecord":           storedObject,
 	"internal/host/inputlimit.AddYAML":                   "it is the check",
-	"internal/namespacerestore.decode":                   storedObject,
-	"internal/namespacerestore.ensureHoldPolicy":         builtInYAML,
+	"features/restore.decode":                            storedObject,
+	"features/restore.ensureHoldPolicy":                  builtInYAML,
 	"api/machine.InstallCRD":                             builtInYAML,
 	"nodeagent/static.decode":                            "Parse has checked the manifest",
 }

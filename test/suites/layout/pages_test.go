@@ -149,6 +149,9 @@ var repoPathPattern = regexp.MustCompile("`([a-z]+(?:/[a-zA-Z0-9_.-]+)+|[a-z/]+\
 
 var symbolSuffixPattern = regexp.MustCompile(`\.[A-Z][A-Za-z0-9]*$`) // as in store/x.Name
 
+// runtimeConfigKeys are Kubernetes' names for groups of APIs, which look like folders below api.
+var runtimeConfigKeys = []string{"api/all", "api/ga", "api/beta", "api/alpha"}
+
 // checkMentionedPathsExist finds files and folders, in code, below a top folder of this tree, that are not there.
 func checkMentionedPathsExist(tr tree) []string {
 	dirs := map[string]bool{}
@@ -160,6 +163,9 @@ func checkMentionedPathsExist(tr tree) []string {
 	var bad []string
 	for _, n := range tr.names(".md") {
 		for _, m := range repoPathPattern.FindAllStringSubmatch(tr[n], -1) {
+			if slices.Contains(runtimeConfigKeys, m[1]) {
+				continue
+			}
 			top, _, subpackageLinePattern := strings.Cut(m[1], "/")
 			file := symbolSuffixPattern.ReplaceAllString(m[1], "")
 			if _, ok := tr[file]; subpackageLinePattern && dirs[top] && !ok && !dirs[file] {

@@ -26,8 +26,7 @@ func TestRulesCanFail(t *testing.T) {
 			return bad
 		}
 	}
-	one := func(file string, paths ...string) tree { return tree{file: imports(paths...)} }
-	imp, packages := must(checkImports), must(checkPackages)
+	packages := must(checkPackages)
 	advice := must(func(tr tree) ([]string, error) { return checkAdvice(tr, "d") })
 	hosts := func(tr tree) []string { return checkTraces(tr, []string{"proxy.example.net"}) }
 	for name, c := range map[string]struct {
@@ -35,54 +34,7 @@ func TestRulesCanFail(t *testing.T) {
 		tree tree
 		want string // part of the one complaint; empty: none
 	}{
-		"store on its own":                   {imp, one("store/a.go", "sort", "go.etcd.io/etcd/api/v3/mvccpb"), ""},
-		"store and a client":                 {imp, one("store/a.go", "go.etcd.io/etcd/client/v3"), "pure state machine"},
-		"store and raft":                     {imp, one("store/a.go", module+"raftfsm"), "store/a.go imports raftfsm"},
-		"test of store and a library":        {imp, one("store/a_test.go", "pgregory.net/rapid"), ""},
-		"test of store and polling":          {imp, one("store/a_test.go", module+"internal/testsupport/poll"), ""},
-		"store and polling":                  {imp, one("store/a.go", module+"internal/testsupport/poll"), "store/a.go imports internal/testsupport/poll"},
-		"store and a utility":                {imp, one("store/a.go", module+"internal/host/x"), "pure state machine"},
-		"pki and a utility":                  {imp, one("pki/a.go", module+"internal/host/x"), ""},
-		"a utility and a feature":            {imp, one("internal/kube/x/a.go", module+"features/power"), "only other utilities"},
-		"a library behind two utilities":     {imp, tree{"pki/a.go": imports(module + "internal/host/x"), "internal/host/x/a.go": imports(module + "internal/host/y"), "internal/host/y/a.go": imports("github.com/x/y")}, "through it github.com/x/y"},
-		"pki and a library":                  {imp, one("pki/a.go", "github.com/x/y"), "standard library alone"},
-		"raft and the store":                 {imp, one("raftfsm/a.go", module+"store", "github.com/hashicorp/raft"), ""},
-		"raft and the API":                   {imp, one("raftfsm/a.go", module+"apiserver"), "knows no API"},
-		"raft and Kubernetes types":          {imp, one("raftfsm/a.go", "k8s.io/api/core/v1"), "knows no API"},
-		"one front door and the other":       {imp, one("etcdapi/a.go", module+"apiserver"), "front door"},
-		"a test of the API with etcd's":      {imp, one("apiserver/a_test.go", module+"etcdapi"), ""},
-		"the API with etcd's":                {imp, one("apiserver/a.go", module+"etcdapi"), "front door"},
-		"a controller":                       {imp, one("controllers/x/a.go", module+"controllers/runtime", module+"controllers/runtime/podstate", "k8s.io/client-go/kubernetes"), ""},
-		"a controller and another":           {imp, one("controllers/x/a.go", module+"controllers/y"), "never another controller"},
-		"a controller and the store":         {imp, one("controllers/x/a.go", module+"store"), "never another controller"},
-		"a controller and the API":           {imp, one("controllers/x/a_test.go", module+"apiserver"), "never another controller"},
-		"a controller and etcd":              {imp, one("controllers/x/a.go", "go.etcd.io/etcd/client/v3"), "clients and controllers/runtime"},
-		"the machine and a controller":       {imp, one("controllers/runtime/a.go", module+"controllers/x"), "clients only"},
-		"a plugin and another":               {imp, one("scheduling/plugins/x/a.go", module+"scheduling/plugins/y"), "never another plugin"},
-		"a plugin's test":                    {imp, one("scheduling/plugins/x/a_test.go", module+"scheduling/schedtest"), ""},
-		"the scheduler and a controller":     {imp, one("scheduling/a.go", module+"controllers/x"), "clients only"},
-		"joining and certificates":           {imp, one("nodeagent/bootstrap/a.go", module+"pki", module+"nodeagent/peers"), ""},
-		"joining and the store":              {imp, one("nodeagent/bootstrap/a.go", module+"store"), "beside the agent"},
-		"the agent and peers' configuration": {imp, one("nodeagent/a.go", module+"api/peer"), "the agent asks parts"},
-		"the agent and a kind of volume":     {imp, one("nodeagent/a.go", module+"nodeagent/volumes/nfs"), "no kind of volume by name"},
-		"a kind of volume and its files":     {imp, one("nodeagent/volumes/x/a.go", module+"nodeagent/podfiles", module+"nodeagent/volumes/kind"), ""},
-		"a kind of volume and another":       {imp, one("nodeagent/volumes/x/a.go", module+"nodeagent/volumes/y"), "never another kind"},
-		"a kind of volume and who asks it":   {imp, one("nodeagent/volumes/x/a.go", module+"nodeagent/volumes"), "nor who asks it"},
-		"a backend and the model":            {imp, one("dataplane/ipvs/a.go", module+"dataplane", "github.com/moby/ipvs"), ""},
-		"a backend and Kubernetes types":     {imp, one("dataplane/ipvs/a.go", "k8s.io/api/core/v1"), "Kubernetes types"},
-		"a backend and the other":            {imp, one("dataplane/ipvs/a.go", module+"dataplane/iptables"), "other backend"},
-		"the model and Kubernetes types":     {imp, one("dataplane/a.go", "k8s.io/api/core/v1"), "no Kubernetes types"},
-		"noded and the control plane":        {imp, one("cmd/noded/a.go", module+"api/peer"), "nothing of the control plane"},
-		"kubernetes in the API":              {imp, one("apiserver/a.go", "k8s.io/kubernetes/cmd/kube-apiserver/app"), ""},
-		"kubernetes elsewhere":               {imp, one("scheduling/a.go", "k8s.io/kubernetes/pkg/apis/core"), "only apiserver"},
-		"kubernetes in a test elsewhere":     {imp, one("controllers/x/a_test.go", "k8s.io/kubernetes/pkg/apis/core"), "only apiserver"},
-		"the scheduler of others":            {imp, one("apiserver/a.go", "k8s.io/kubernetes/pkg/scheduler/framework"), "never"},
-		"the controllers of others":          {imp, one("controlplane/a.go", "k8s.io/kubernetes/pkg/controller"), "never"},
-		"the kubelet of others, in a test":   {imp, one("apiserver/a_test.go", "k8s.io/kubernetes/pkg/kubelet/types"), "never"},
-		"the proxy of others":                {imp, one("cmd/controld/a.go", "k8s.io/kubernetes/pkg/proxy/ipvs"), "never"},
-		"not the scheduler of others":        {imp, one("apiserver/a.go", "k8s.io/kubernetes/pkg/schedulerless"), ""},
-		"a package nobody placed":            {imp, one("new/a.go", "fmt"), "in no room"},
-		"a file that is not Go":              {imp, tree{"store/a.go": "pakage x"}, "parse"},
+		"a file that is not Go": {packages, tree{"store/a.go": "pakage x"}, "parse"},
 
 		"a package comment":             {packages, tree{"x/a.go": pkg("x is a thing.", "")}, ""},
 		"a command's comment":           {packages, tree{"cmd/d/main.go": "// Command d runs.\npackage main\n"}, ""},

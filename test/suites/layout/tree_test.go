@@ -140,16 +140,16 @@ func docOf(f *ast.File) string {
 	return strings.TrimSpace(f.Doc.Text())
 }
 
-// within tells whether a path is one of the patterns: a path, a path with /* for
-// everything one level below it, or with /... for itself and all below it.
+// within reports whether a path matches one of the patterns. A * matches within one element, and a final /... also
+// matches everything below.
 func within(p string, patterns []string) bool {
-	return slices.ContainsFunc(patterns, func(pat string) bool {
-		if pre, ok := strings.CutSuffix(pat, "/..."); ok {
-			return p == pre || strings.HasPrefix(p, pre+"/")
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		pattern, below := strings.CutSuffix(pattern, "/...")
+		elements := strings.Split(p, "/")
+		if below {
+			elements = elements[:min(len(elements), strings.Count(pattern, "/")+1)]
 		}
-		if pre, ok := strings.CutSuffix(pat, "/*"); ok {
-			return path.Dir(p) == pre
-		}
-		return p == pat
+		matched, _ := path.Match(pattern, strings.Join(elements, "/")) // A malformed pattern matches nothing.
+		return matched
 	})
 }
