@@ -101,5 +101,5 @@ var (
 	CheckVersions    = defineCheck("versions", PhaseUpgrade, "No host has a newer package than the target, or too old a Kubernetes version.")
 	CheckRemovedAPIs = defineCheck("removed-apis", PhaseUpgrade, "No client, stored object, application, Helm release or setting needs something that the target removes.")
 	CheckDrain       = defineCheck("drain", PhaseUpgrade, "No drain would lose a pod without a controller. It warns about exhausted disruption budgets and pods that fit nowhere else.")
-	CheckPlan        = defineCheck("plan", PhaseUpgrade, "The plan fits in the store, and the checks finish. A leader of an earlier release reports all problems under this name.")
+	CheckPlan        = defineCheck("plan", PhaseUpgrade, "The plan fits in the store, and the checks finish.")
 )

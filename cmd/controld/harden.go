@@ -22,7 +22,7 @@ func hardenCommand() *cobra.Command {
 		Use:   "harden",
 		Short: "Apply a security profile to the running cluster",
 		Long: `Change the cluster's security settings. Without flags, the command gives a
-cluster of an earlier release the standard profile, which new clusters have.
+cluster with the legacy profile the standard one, which new clusters have.
 A setting whose flag is omitted keeps its value.
 
 The standard profile encrypts Secrets, turns profiling off, allows only modern

@@ -38,7 +38,7 @@ func supplyCommand(f *flags) *cobra.Command {
 		Short: "List the contents of the built-in registry and apt repository",
 		Long: `List the images and packages in the supply, which is the container registry and
 apt repository that the peers serve. Also show what uses each item, and the disk
-space of each peer. The signer is unknown if an earlier release added the item.
+space of each peer. The signer is unknown if it was not recorded with the item.
 
 The exit code is 2 if a peer does not answer, or the users cannot be listed.`,
 		Example: "  controld supply",

@@ -25,7 +25,7 @@ var (
 	fragmentationFirstSeed = flag.Uint64("fragmentation-first-seed", 0, "first seed; use other seeds for tuning than for the manual")
 )
 
-// fragmentation holds the measures that docs/workloads/bin-packing.md defines, in percent.
+// fragmentation holds the measures that docs/benchmarks/speed-scheduler.md defines, in percent.
 type fragmentation struct {
 	stranded, freeAtFirstRefusal float64
 	// imbalance is the difference between the shares of CPU and memory that the placed pods request in total.
@@ -57,7 +57,7 @@ func TestPackingProfile_Fragmentation(t *testing.T) {
 			means[prof.Name] = mean
 		}
 		packing, standard := means["packing"], means[corev1.DefaultSchedulerName]
-		// Stranded capacity misses the 5% target with log-normal sizes, as the manual says. It must still beat the default.
+		// Stranded capacity exceeds 5% with log-normal sizes, so it only has to beat the default.
 		if packing.freeAtFirstRefusal >= 5 || packing.stranded >= standard.stranded {
 			t.Errorf("%s: got %+v, want under 5%% free at the first refusal, and less stranded than the default profile's %+v", workload, packing, standard)
 		}

@@ -60,7 +60,7 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 		})
 	}
 	for _, route := range slices.DeleteFunc(inSource.missingFrom(inTable), hasRow) {
-		t.Errorf("the route %s has no row in test/harness/access: add one, and update docs/security/threat-model.md", route)
+		t.Errorf("the route %s has no row in test/harness/access: add one, and update docs/reference/routes.md", route)
 	}
 	for _, route := range slices.DeleteFunc(inTable.missingFrom(inSource), hasRow) {
 		t.Errorf("the row %s in test/harness/access has no route in the source", route)
