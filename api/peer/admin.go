@@ -11,13 +11,10 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/health"
-	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
-	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // Status is what `controld status -o json` prints, and what the admin socket
@@ -166,57 +163,6 @@ type WhyWait struct {
 	By  string `json:"by"`
 }
 
-// TokenRequest asks for a new join token.
-type TokenRequest struct {
-	Role pki.Role      `json:"role"`
-	TTL  time.Duration `json:"ttl"`
-	// SkipApt leaves TokenResponse.Apt empty. For a peer token, that saves the node token which the line would carry.
-	SkipApt bool `json:"skipApt,omitempty"`
-	// SingleUse limits a peer token to the first host that joins with it. The cluster must be hardened.
-	SingleUse bool `json:"singleUse,omitempty"`
-}
-
-// TokenResponse carries a join token: a secret.
-type TokenResponse struct {
-	Word    string    `json:"word"`
-	Host    string    `json:"host"` // the address of the answering peer
-	Expires time.Time `json:"expires"`
-	// Apt is the command that sets a new host's apt up, with a node token whatever the role; "": the supply has no packages.
-	Apt string `json:"apt,omitempty"`
-	// SingleUse confirms TokenRequest.SingleUse, which a controld of an earlier release ignores.
-	SingleUse bool `json:"singleUse,omitempty"`
-}
-
-// JoinPath is where a host asks any peer's API server to become a peer.
-const JoinPath = "/tripod/v1/join"
-
-// JoinRequest is posted twice by a joining host. First without Ready, for the
-// authorities; then with Ready, when it listens, to be added to raft.
-type JoinRequest struct {
-	ID       string `json:"id"`
-	Name     string `json:"name"`
-	Address  string `json:"address"`
-	PeerPort int    `json:"peerPort"`
-	APIPort  int    `json:"apiPort"`
-	EtcdPort int    `json:"etcdPort"`
-	Ready    bool   `json:"ready,omitempty"`
-}
-
-// JoinResponse answers it.
-type JoinResponse struct {
-	Bundle *pki.Bundle `json:"bundle,omitempty"` // first call only
-	// Encryption is the EncryptionConfiguration with its keys; first call only, and empty
-	// where nothing is encrypted at rest or the peer is of an earlier version.
-	Encryption []byte   `json:"encryption,omitempty"`
-	Cluster    Cluster  `json:"cluster"`
-	Peers      []string `json:"peers"` // host:port of the peers' APIs
-	Voter      bool     `json:"voter"` // second call: it votes already
-	// Security holds the cluster's security settings, so that the new peer has them at its first start.
-	Security security.Settings `json:"security,omitzero"`
-	// KubernetesMinor is the version that the cluster serves. Peers of 0.2.0 omit it.
-	KubernetesMinor kubeversion.Minor `json:"kubernetesMinor,omitempty"`
-}
-
 // Refusal is the body of an error answer: what and what to do about it.
 type Refusal struct {
 	Error string `json:"error"`
@@ -249,16 +195,6 @@ func (a *Admin) Status(ctx context.Context) (Status, error) {
 // Why asks what an object waits for.
 func (a *Admin) Why(ctx context.Context, kind, namespace, name string) (Why, error) {
 	return hostapi.Call(ctx, a, WhyRoute, WhyQuery{Kind: kind, Namespace: namespace, Name: name})
-}
-
-// Token asks for a new join token.
-func (a *Admin) Token(ctx context.Context, r TokenRequest) (TokenResponse, error) {
-	return hostapi.Call(ctx, a, CreateTokenRoute, r)
-}
-
-// RemovePeer removes a peer by name or ID from the cluster, for good.
-func (a *Admin) RemovePeer(ctx context.Context, nameOrID string) error {
-	return hostapi.Do(ctx, a, RemovePeerRoute, RemovePeerRequest{Peer: nameOrID})
 }
 
 // SaveSnapshot takes a snapshot of the store in the configured directory. It fails if the peer cannot catch up

@@ -1,13 +1,11 @@
 package peer
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"net/netip"
 
 	"github.com/tripod-cluster/tripod/api/networks"
-	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // Cluster holds the network settings that all peers share. `controld init` sets them, and each joining peer receives
@@ -98,46 +96,4 @@ func (c Cluster) FirstServiceIP() (net.IP, error) {
 		return nil, err
 	}
 	return net.IP(n.Services[0].Addr().Next().AsSlice()), nil
-}
-
-// NetworksStatus is what `controld networks -o json` prints.
-type NetworksStatus struct {
-	Networks networks.Networks `json:"networks"`
-	// Waiting lists the peers that do not serve these CIDRs yet, as "peer NAME", and the nodes that lack a pod CIDR, as
-	// "node NAME".
-	Waiting []string       `json:"waiting,omitempty"`
-	Nodes   []NodeNetworks `json:"nodes"`
-}
-
-// NodeNetworks holds a node's addresses and its pod CIDRs (Blocks).
-type NodeNetworks struct {
-	Name      string   `json:"name"`
-	Addresses []string `json:"addresses"`
-	Blocks    []string `json:"blocks"`
-}
-
-// FamilyRequest requests a second IP family. Omitted CIDRs get the defaults.
-type FamilyRequest struct {
-	Family networks.Family   `json:"family"`
-	Ranges networks.Networks `json:"ranges"`
-}
-
-// Networks returns the cluster's CIDRs and the hosts that have not applied them yet.
-func (a *Admin) Networks(ctx context.Context) (s NetworksStatus, err error) {
-	return hostapi.Call(ctx, a, NetworksRoute, hostapi.None{})
-}
-
-// AddFamily adds a second IP family to the cluster. Peers and nodes then apply it automatically.
-func (a *Admin) AddFamily(ctx context.Context, r FamilyRequest) error {
-	return hostapi.Do(ctx, a, AddFamilyRoute, r)
-}
-
-// ExpandRequest requests larger pod networks. An omitted IP family keeps its network.
-type ExpandRequest struct {
-	Pods networks.Ranges `json:"pods"`
-}
-
-// ExpandPodNetwork replaces pod networks with larger ones that contain them. Peers and nodes then apply them automatically.
-func (a *Admin) ExpandPodNetwork(ctx context.Context, r ExpandRequest) error {
-	return hostapi.Do(ctx, a, ExpandPodNetworkRoute, r)
 }

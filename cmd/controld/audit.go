@@ -8,14 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 // auditListLimit is how many hosts or items of evidence the text output shows for one finding.
 const auditListLimit = 10
 
-var auditLabels = map[peer.AuditStatus]string{peer.AuditPass: "PASS", peer.AuditFail: "FAIL", peer.AuditManual: "MANUAL", peer.AuditNotApplicable: "N/A"}
+var auditLabels = map[securityapi.AuditStatus]string{securityapi.AuditPass: "PASS", securityapi.AuditFail: "FAIL", securityapi.AuditManual: "MANUAL", securityapi.AuditNotApplicable: "N/A"}
 
 func auditCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -42,7 +42,7 @@ func auditCISCommand() *cobra.Command {
   controld audit cis -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			report, err := admin.AuditCIS(c.Context())
+			report, err := securityapi.NewClient(admin).AuditCIS(c.Context())
 			if err != nil {
 				return err
 			}
@@ -53,11 +53,11 @@ func auditCISCommand() *cobra.Command {
 }
 
 // writeAuditReport prints the report, and returns an error with the exit code if an automated control has failed.
-func writeAuditReport(c *cobra.Command, report peer.AuditReport) error {
+func writeAuditReport(c *cobra.Command, report securityapi.AuditReport) error {
 	err := cli.Print(c, report, cli.Text("%s", formatAuditReport(report)))
 	var failed []string
 	for _, control := range report.Controls {
-		if control.Automated && control.Status == peer.AuditFail {
+		if control.Automated && control.Status == securityapi.AuditFail {
 			failed = append(failed, control.ID)
 		}
 	}
@@ -67,7 +67,7 @@ func writeAuditReport(c *cobra.Command, report peer.AuditReport) error {
 	return cli.Exit(cli.ExitDegraded, fmt.Errorf("automated controls failed: %s", strings.Join(shortenAuditList(failed), ", ")))
 }
 
-func formatAuditReport(report peer.AuditReport) string {
+func formatAuditReport(report securityapi.AuditReport) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %s\n\n", report.Benchmark, report.Time.Format("2006-01-02 15:04:05 MST"))
 	for _, control := range report.Controls {
@@ -84,7 +84,7 @@ func formatAuditReport(report peer.AuditReport) string {
 	return b.String()
 }
 
-func formatAuditControl(b *strings.Builder, control peer.AuditControl) {
+func formatAuditControl(b *strings.Builder, control securityapi.AuditControl) {
 	const indent = 16
 	// Nodes and webhooks supply parts of the text, so control characters must not reach the terminal.
 	detail := func(prefix, text string) {
@@ -100,7 +100,7 @@ func formatAuditControl(b *strings.Builder, control peer.AuditControl) {
 	}
 	fmt.Fprintf(b, "%-8s%-8s%s\n", auditLabels[control.Status], control.ID, title)
 	for _, finding := range control.Findings {
-		needsAction := finding.Status == peer.AuditFail || finding.Status == peer.AuditManual
+		needsAction := finding.Status == securityapi.AuditFail || finding.Status == securityapi.AuditManual
 		if !needsAction && finding.Status != control.Status {
 			continue
 		}

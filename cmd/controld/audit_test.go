@@ -5,17 +5,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 func TestWriteAuditReport_OnlyAutomatedFailuresSetExitCode(t *testing.T) {
 	for _, automated := range []bool{false, true} {
 		for _, asJSON := range []bool{false, true} {
-			report := peer.AuditReport{
-				Hosts: []peer.AuditHost{{Name: "n2", Role: "node", Error: "connection refused"}},
-				Controls: []peer.AuditControl{{ID: "4.1.9", Automated: automated, Status: peer.AuditFail, Fix: "Run chmod.", Findings: []peer.AuditFinding{
-					{Status: peer.AuditFail, Reason: "wrong mode", Hosts: []string{"n1"}, Evidence: []string{"noded.yaml\x1b[2J"}},
+			report := securityapi.AuditReport{
+				Hosts: []securityapi.AuditHost{{Name: "n2", Role: "node", Error: "connection refused"}},
+				Controls: []securityapi.AuditControl{{ID: "4.1.9", Automated: automated, Status: securityapi.AuditFail, Fix: "Run chmod.", Findings: []securityapi.AuditFinding{
+					{Status: securityapi.AuditFail, Reason: "wrong mode", Hosts: []string{"n1"}, Evidence: []string{"noded.yaml\x1b[2J"}},
 				}}},
 			}
 			var out strings.Builder

@@ -23,7 +23,9 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/features/backup/sitefiles"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/restore/restorestate/amend"
 	"github.com/tripod-cluster/tripod/internal/host/workdir"
 )
 
@@ -38,7 +40,7 @@ type siteRestore struct {
 
 func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 	o := &r.options
-	o.ConfigPath, o.Revision, o.Amend, o.ReadLiveState = f.config, *r.revision, daemon.AmendRestoredState, daemon.ReadLiveState
+	o.ConfigPath, o.Revision, o.Amend, o.ReadLiveState = f.config, *r.revision, amend.State, supportbundle.ReadRaftCopy
 	o.CheckSettings = daemon.CheckFeatureGates
 	if o.Config, err = f.load(); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -22,7 +22,7 @@ peers and nodes, with their expiry dates and the component that renews each.`,
 		Example: "  controld certificates",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			all, err := admin.Certificates(c.Context())
+			all, err := securityapi.NewClient(admin).Certificates(c.Context())
 			if err != nil {
 				return err
 			}
@@ -41,7 +41,7 @@ peers and nodes, with their expiry dates and the component that renews each.`,
 }
 
 func rotateCommand() *cobra.Command {
-	var query peer.RotationQuery
+	var query securityapi.RotationQuery
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "rotate",
 		Short: "Rotate the CAs without downtime",
@@ -55,16 +55,16 @@ A cluster under a site CA does not: use the csr and import commands instead.`,
 		Example: "  controld certificates rotate",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			rotate := func(ctx context.Context) error { return hostapi.Do(ctx, admin, peer.RotateCAsRoute, query) }
+			rotate := func(ctx context.Context) error { return hostapi.Do(ctx, admin, securityapi.RotateCAsRoute, query) }
 			plan := cli.Plan{Effects: "This creates new CAs and a new ServiceAccount signing key, unless a rotation began within the last hour. Every host renews its certificates."}
 			if query.SelfSigned {
 				plan.Effects += " Clients that trust only the site's root can no longer connect."
 			}
-			before, _ := admin.Certificates(c.Context()) // The rotation reports an unavailable peer.
+			before, _ := securityapi.NewClient(admin).Certificates(c.Context()) // The rotation reports an unavailable peer.
 			if sent, err := confirmAndSend(c, plan, rotate); !sent {
 				return err
 			}
-			all, err := admin.Certificates(c.Context())
+			all, err := securityapi.NewClient(admin).Certificates(c.Context())
 			if err != nil {
 				c.PrintErrf("warning: the rotation was accepted, but its result cannot be read (%v): check it with `controld certificates`\n", err)
 				return nil
@@ -104,7 +104,7 @@ certificates have expired.`,
 				Effects:    "This retires the old CAs, so " + effect + ".",
 				Unattended: cli.Refuse(effect + ": create new ones, then run this with --yes"),
 			}
-			if sent, err := confirmAndSend(c, plan, admin.RetireAuthorities); !sent {
+			if sent, err := confirmAndSend(c, plan, securityapi.NewClient(admin).RetireAuthorities); !sent {
 				return err
 			}
 			_, err := fmt.Fprintln(c.OutOrStdout(), "Only the newest CAs are trusted now.")
@@ -114,7 +114,7 @@ certificates have expired.`,
 	return c
 }
 
-func printCertificates(out io.Writer, all peer.AllCertificates) error {
+func printCertificates(out io.Writer, all securityapi.AllCertificates) error {
 	t := cli.NewTable(out)
 	date := func(d time.Time) string { return d.UTC().Format(time.DateOnly) }
 	fmt.Fprintln(t, "OF\tCERTIFICATE\tENDS\tSIGNED BY\tRENEWED BY")
@@ -130,7 +130,7 @@ func printCertificates(out io.Writer, all peer.AllCertificates) error {
 	for _, c := range all.SiteChain {
 		fmt.Fprintf(t, "site\t%s\t%s\t%s\tyou: controld certificates import\n", c.Subject, date(c.Ends), c.Issuer)
 	}
-	list := func(kind, by string, cs []peer.Certificates) {
+	list := func(kind, by string, cs []securityapi.Certificates) {
 		for _, c := range cs {
 			for _, x := range c.Certificates {
 				fmt.Fprintf(t, "%s %s\t%s\t%s\tgeneration %d\t%s\n", kind, c.Name, x.Name, date(x.Ends), x.Generation, by)

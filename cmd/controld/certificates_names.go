@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 func apiNamesCommand() *cobra.Command {
@@ -31,7 +31,7 @@ All peers serve the new certificate within seconds, without a restart.`,
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, names []string) error {
-			if err := admin.ChangeAPINames(c.Context(), peer.APINamesChange{Add: splitAtCommas(names)}); err != nil {
+			if err := securityapi.NewClient(admin).ChangeAPINames(c.Context(), securityapi.APINamesChange{Add: splitAtCommas(names)}); err != nil {
 				return err
 			}
 			return printAPINames(c)
@@ -45,9 +45,9 @@ remaining ones. Clients that verify a removed name can no longer connect.`,
 		ValidArgsFunction: completeAPINames,
 		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, names []string) error {
-			change := peer.APINamesChange{Remove: splitAtCommas(names)}
+			change := securityapi.APINamesChange{Remove: splitAtCommas(names)}
 			plan := cli.Plan{Effects: "Clients will no longer be able to connect to the API as " + strings.Join(change.Remove, " or ") + "."}
-			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.ChangeAPINames(ctx, change) }); !sent {
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return securityapi.NewClient(admin).ChangeAPINames(ctx, change) }); !sent {
 				return err
 			}
 			return printAPINames(c)
@@ -59,7 +59,7 @@ remaining ones. Clients that verify a removed name can no longer connect.`,
 func splitAtCommas(args []string) []string { return strings.Split(strings.Join(args, ","), ",") }
 
 func printAPINames(c *cobra.Command) error {
-	all, err := admin.Certificates(c.Context())
+	all, err := securityapi.NewClient(admin).Certificates(c.Context())
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -24,7 +24,7 @@ const caKeyTypeUsage = "key type of the CSR: ecdsa-p256, ecdsa-p384, rsa-2048, r
 var completeCAKeyTypes = cli.Values("ecdsa-p256", "ecdsa-p384", "rsa-2048", "rsa-3072", "rsa-4096")
 
 func csrCommand() *cobra.Command {
-	var options peer.CSROptions
+	var options securityapi.CSROptions
 	var output string
 	var cancel bool
 	c := cli.Exporting(&cobra.Command{
@@ -42,13 +42,13 @@ No certificate changes until you import the one that the site CA issues.`,
 				if proceed, err := cli.Confirm(c, plan); !proceed {
 					return err
 				}
-				if err := admin.CancelCSR(c.Context()); err != nil {
+				if err := securityapi.NewClient(admin).CancelCSR(c.Context()); err != nil {
 					return err
 				}
 				_, err := fmt.Fprintln(c.OutOrStdout(), "No CSR is pending now.")
 				return err
 			}
-			csr, err := admin.CreateCSR(c.Context(), options)
+			csr, err := securityapi.NewClient(admin).CreateCSR(c.Context(), options)
 			if err != nil {
 				return err
 			}
@@ -95,7 +95,7 @@ func holdsOtherThanCSR(path string) bool {
 }
 
 func importCertificateCommand() *cobra.Command {
-	var request peer.PEMData
+	var request securityapi.PEMData
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "import FILE...",
 		Short: "Install the certificate that the site's CA issued for the cluster CA",
@@ -116,10 +116,12 @@ the current key only replaces the chain that the API sends.`,
 			}
 			request.PEM = string(certs)
 			plan := cli.Plan{Effects: "This installs the certificate and its chain. If it is for a new key, the CAs are rotated."}
-			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return hostapi.Do(ctx, admin, peer.ImportCertificatesRoute, request) }); !sent {
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error {
+				return hostapi.Do(ctx, admin, securityapi.ImportCertificatesRoute, request)
+			}); !sent {
 				return err
 			}
-			all, err := admin.Certificates(c.Context())
+			all, err := securityapi.NewClient(admin).Certificates(c.Context())
 			if err != nil {
 				return err
 			}
@@ -131,7 +133,7 @@ the current key only replaces the chain that the API sends.`,
 	return c
 }
 
-func printImportResult(out io.Writer, all peer.AllCertificates) {
+func printImportResult(out io.Writer, all securityapi.AllCertificates) {
 	fmt.Fprintf(out, "CA generation %d issues all certificates, with this chain:\n", all.Authorities[0].Generation)
 	for _, c := range all.SiteChain {
 		fmt.Fprintf(out, "  %s, valid until %s\n", c.Subject, c.Ends.Format(time.DateOnly))

@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/supply/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -36,7 +37,7 @@ func listSupplyItems(ctx context.Context) ([]supply.ItemStatus, error) {
 }
 
 func listAPINames(ctx context.Context) ([]string, error) {
-	status, err := admin.Certificates(ctx)
+	status, err := securityapi.NewClient(admin).Certificates(ctx)
 	return status.APINames, err
 }
 

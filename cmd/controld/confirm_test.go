@@ -22,6 +22,9 @@ import (
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 )
 
@@ -58,7 +61,7 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	// These routes have had the field since their first release.
-	if slices.Contains([]string{peer.HardenRoute.Path, peer.PoweroffPath, peer.ReaddressPath}, path) {
+	if slices.Contains([]string{securityapi.HardenRoute.Path, powerapi.PoweroffPath, readdressapi.ReaddressPath}, path) {
 		var request struct{ DryRun bool }
 		dryRun = json.NewDecoder(r.Body).Decode(&request) == nil && request.DryRun
 	}
@@ -78,8 +81,8 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, `[]`)
 	case changes && !d.acceptsChanges:
 		http.Error(w, "the test ends here", http.StatusConflict)
-	case path == peer.CertificatesRoute.Path:
-		_ = json.NewEncoder(w).Encode(peer.AllCertificates{Authorities: []peer.Authority{{Generation: 2}}})
+	case path == securityapi.CertificatesRoute.Path:
+		_ = json.NewEncoder(w).Encode(securityapi.AllCertificates{Authorities: []securityapi.Authority{{Generation: 2}}})
 	case path == "/v1/dns" && d.dnsSettings != "":
 		fmt.Fprint(w, d.dnsSettings)
 	case path == sitebackup.FindSetRoute.Path:

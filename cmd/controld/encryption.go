@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 // rewriteStallTimeout is how long a command waits without progress. It covers a restart and an election.
@@ -40,7 +40,7 @@ them. The exit code is 2 if there is a problem that needs an operator.`,
 		Example: "  controld encryption status -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			status, err := admin.SecretEncryption(c.Context())
+			status, err := securityapi.NewClient(admin).SecretEncryption(c.Context())
 			if err != nil {
 				return err
 			}
@@ -54,7 +54,7 @@ them. The exit code is 2 if there is a problem that needs an operator.`,
 	return c
 }
 
-func printSecretEncryption(out io.Writer, status peer.SecretEncryption) error {
+func printSecretEncryption(out io.Writer, status securityapi.SecretEncryption) error {
 	table := cli.NewTable(out)
 	printf := func(format string, a ...any) { _, _ = fmt.Fprintf(table, format, a...) } // Flush reports errors
 	printf("KEY\tCREATED\tOBJECTS\tSTATE\n")
@@ -100,7 +100,7 @@ Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
 			out := c.OutOrStdout()
 			var started bool
 			rotate := func(ctx context.Context) (err error) {
-				started, err = admin.RotateEncryptionKey(ctx)
+				started, err = securityapi.NewClient(admin).RotateEncryptionKey(ctx)
 				return err
 			}
 			plan := cli.Plan{Effects: "This creates a new encryption key, rewrites all Secrets with it, and then removes the old key."}
@@ -121,10 +121,10 @@ Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
 
 // awaitSecretsEncrypted prints the progress until the leader has rewritten all Secrets with the current key.
 func awaitSecretsEncrypted(ctx context.Context, out io.Writer) error {
-	return awaitRewrite(ctx, out, admin.SecretEncryption, time.Second, rewriteStallTimeout)
+	return awaitRewrite(ctx, out, securityapi.NewClient(admin).SecretEncryption, time.Second, rewriteStallTimeout)
 }
 
-func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.SecretEncryption, error), interval, stallTimeout time.Duration) error {
+func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Context) (securityapi.SecretEncryption, error), interval, stallTimeout time.Duration) error {
 	const hint = "the cluster continues by itself; see `controld encryption status` and `controld status`"
 	pending, lastProgress := 0, time.Now()
 	for progress := cli.Watch(out, interval); progress.Next(ctx); {
@@ -151,7 +151,7 @@ func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Con
 	return fmt.Errorf("stopped waiting for Secrets to be encrypted (%w): %s", ctx.Err(), hint)
 }
 
-func printRewriteResult(out io.Writer, status peer.SecretEncryption) error {
+func printRewriteResult(out io.Writer, status securityapi.SecretEncryption) error {
 	exception := ""
 	if len(status.Counts.ByProvider) > 0 {
 		exception = ", except those that encryptionConfig encrypts, which were not changed"

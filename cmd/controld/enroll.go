@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/features/timesync/joinclock"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -164,7 +164,7 @@ joins with it. That host can still resume an interrupted join.`,
 			}
 			switch output {
 			case "apt":
-				t, err := createToken(c.Context(), peer.TokenRequest{Role: pki.RoleNode, TTL: ttl})
+				t, err := createToken(c.Context(), membershipapi.TokenRequest{Role: pki.RoleNode, TTL: ttl})
 				if err == nil && t.Apt == "" {
 					err = errors.New("the supply has no packages: add a bundle with `controld supply add`")
 				}
@@ -176,14 +176,14 @@ joins with it. That host can still resume an interrupted join.`,
 				if len(roles) != 1 {
 					return errors.New("-o token needs --role peer or --role node")
 				}
-				t, err := createToken(c.Context(), peer.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true, SingleUse: singleUse})
+				t, err := createToken(c.Context(), membershipapi.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true, SingleUse: singleUse})
 				if err != nil {
 					return err
 				}
 				_, err = fmt.Fprintf(c.OutOrStdout(), "%s@%s\n", t.Word, t.Host)
 				return err
 			}
-			return printJoinCommands(c.Context(), c, roles, peer.TokenRequest{TTL: ttl, SingleUse: singleUse})
+			return printJoinCommands(c.Context(), c, roles, membershipapi.TokenRequest{TTL: ttl, SingleUse: singleUse})
 		},
 	})
 	c.AddCommand(tokenGenerateCommand(), tokenListCommand(), tokenDeleteCommand())
@@ -195,8 +195,8 @@ joins with it. That host can still resume an interrupted join.`,
 	return c
 }
 
-func createToken(ctx context.Context, request peer.TokenRequest) (peer.TokenResponse, error) {
-	token, err := admin.Token(ctx, request)
+func createToken(ctx context.Context, request membershipapi.TokenRequest) (membershipapi.TokenResponse, error) {
+	token, err := membershipapi.NewClient(admin).Token(ctx, request)
 	if err == nil && request.SingleUse && !token.SingleUse {
 		err = errors.New("the running controld is too old for --single-use: finish the upgrade, and run `controld harden`")
 	}
@@ -204,12 +204,12 @@ func createToken(ctx context.Context, request peer.TokenRequest) (peer.TokenResp
 }
 
 func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl time.Duration) error {
-	return printJoinCommands(ctx, c, roles, peer.TokenRequest{TTL: ttl})
+	return printJoinCommands(ctx, c, roles, membershipapi.TokenRequest{TTL: ttl})
 }
 
 // createJoinTokens creates a token with the request's limits for each role. Only the last one has the command for apt.
-func createJoinTokens(ctx context.Context, roles []pki.Role, request peer.TokenRequest) (map[pki.Role]peer.TokenResponse, error) {
-	tokens := map[pki.Role]peer.TokenResponse{}
+func createJoinTokens(ctx context.Context, roles []pki.Role, request membershipapi.TokenRequest) (map[pki.Role]membershipapi.TokenResponse, error) {
+	tokens := map[pki.Role]membershipapi.TokenResponse{}
 	for i, r := range roles {
 		var err error
 		request.Role, request.SkipApt = r, i != len(roles)-1
@@ -221,7 +221,7 @@ func createJoinTokens(ctx context.Context, roles []pki.Role, request peer.TokenR
 }
 
 // printJoinCommands creates a token with the request's limits for each role, and prints the commands that use them.
-func printJoinCommands(ctx context.Context, c *cobra.Command, roles []pki.Role, request peer.TokenRequest) error {
+func printJoinCommands(ctx context.Context, c *cobra.Command, roles []pki.Role, request membershipapi.TokenRequest) error {
 	out := c.OutOrStdout()
 	last := len(roles) - 1 // the node token, if one is asked for
 	tokens, err := createJoinTokens(ctx, roles, request)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
 func fencingCommand() *cobra.Command {
@@ -30,7 +31,7 @@ commands on any peer.`,
 }
 
 func fencingEnableCommand() *cobra.Command {
-	request := peer.FencingRequest{Enabled: true}
+	request := fencingapi.FencingRequest{Enabled: true}
 	c := &cobra.Command{
 		Use:   "enable",
 		Short: "Enable fencing, or change its settings",
@@ -58,11 +59,11 @@ func fencingDisableCommand() *cobra.Command {
 pods are not restarted. A fenced node stays fenced until it has returned and
 cleaned up. The exit code is 2 if some nodes have not released their leases.`,
 		Example: "  controld fencing disable",
-	}, &peer.FencingRequest{}, "Without fencing, the StatefulSet pods of a failed host are not replaced automatically.")
+	}, &fencingapi.FencingRequest{}, "Without fencing, the StatefulSet pods of a failed host are not replaced automatically.")
 }
 
 // withFencingChange makes a command send the request and wait for the nodes.
-func withFencingChange(c *cobra.Command, request *peer.FencingRequest, effects string) *cobra.Command {
+func withFencingChange(c *cobra.Command, request *fencingapi.FencingRequest, effects string) *cobra.Command {
 	timeout := c.Flags().Duration("wait", 2*time.Minute, "how long to wait for the nodes; 0 does not wait")
 	cli.AliasFlag(c, "timeout", "wait")
 	c.Args = cobra.NoArgs
@@ -77,7 +78,7 @@ func withFencingChange(c *cobra.Command, request *peer.FencingRequest, effects s
 			return errors.New("--lease-time is empty: use a duration such as 40s")
 		}
 		plan := cli.Plan{Effects: effects}
-		if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.SetFencing(ctx, *request) }); !sent {
+		if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return fencingapi.NewClient(admin).SetFencing(ctx, *request) }); !sent {
 			return err
 		}
 		if request.Enabled {
@@ -88,7 +89,7 @@ func withFencingChange(c *cobra.Command, request *peer.FencingRequest, effects s
 			return err
 		}
 		_, _ = fmt.Fprintln(c.OutOrStdout(), "The setting is stored. Waiting for the nodes.")
-		return awaitFencing(c.Context(), c.OutOrStdout(), admin.Fencing, request.Enabled, *timeout)
+		return awaitFencing(c.Context(), c.OutOrStdout(), fencingapi.NewClient(admin).Fencing, request.Enabled, *timeout)
 	}
 	return cli.Disruptive(c)
 }
@@ -111,7 +112,7 @@ func warnAboutFewVoters(ctx context.Context, out io.Writer, getStatus func(conte
 }
 
 // awaitFencing waits until the Ready nodes have applied the setting, and reports all nodes that have not.
-func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.FencingStatus, error), enabled bool, timeout time.Duration) error {
+func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Context) (fencingapi.FencingStatus, error), enabled bool, timeout time.Duration) error {
 	const hint = "the cluster continues by itself; see `controld fencing status`"
 	for progress := cli.Watch(out, 500*time.Millisecond); progress.Next(ctx); {
 		status, err := getStatus(ctx)
@@ -136,11 +137,11 @@ func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Con
 }
 
 // pendingFencingNodes returns an error for each node that has not applied the setting, and whether waiting can help.
-func pendingFencingNodes(status peer.FencingStatus) (pending []error, wait bool) {
+func pendingFencingNodes(status fencingapi.FencingStatus) (pending []error, wait bool) {
 	for _, n := range status.Nodes {
 		switch n.State {
-		case peer.FencingOff, peer.FencingSuspended:
-		case peer.FencingArmed:
+		case fencingapi.FencingOff, fencingapi.FencingSuspended:
+		case fencingapi.FencingArmed:
 			wait = wait || n.Ready && (n.WitnessesChanging || n.LeaseTimeChanging)
 			if n.LeaseTimeChanging {
 				pending = append(pending, fmt.Errorf("node %s still has a lease time of %ds: see `noded fencing status` there", n.Name, n.LeaseSeconds))
@@ -164,7 +165,7 @@ operator.`,
 		Example: "  controld fencing status\n  controld fencing status -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			status, err := admin.Fencing(c.Context())
+			status, err := fencingapi.NewClient(admin).Fencing(c.Context())
 			if err != nil {
 				return err
 			}
@@ -183,7 +184,7 @@ operator.`,
 	return c
 }
 
-func printFencingStatus(out io.Writer, status peer.FencingStatus) error {
+func printFencingStatus(out io.Writer, status fencingapi.FencingStatus) error {
 	table := cli.NewTable(out)
 	printf := func(format string, a ...any) { _, _ = fmt.Fprintf(table, format, a...) } // Flush reports errors
 	if status.Enabled {
@@ -199,7 +200,7 @@ func printFencingStatus(out io.Writer, status peer.FencingStatus) error {
 	}
 	header := "\nNODE\tSTATE\tWITNESSES\tWATCHDOG\tEXEMPT PODS\n"
 	for _, n := range status.Nodes {
-		if n.State != peer.FencingOff {
+		if n.State != fencingapi.FencingOff {
 			printf("%s%s\t%s\t%s\t%s\t%d\n", header, n.Name, n.State, cmp.Or(strings.Join(n.Witnesses, ","), "-"), cmp.Or(n.Watchdog, "-"), n.ExemptPods)
 			header = ""
 		}
@@ -215,10 +216,10 @@ func printFencingStatus(out io.Writer, status peer.FencingStatus) error {
 }
 
 // explainUnarmedNodes says why the Unarmed nodes in a status without warnings cause none.
-func explainUnarmedNodes(out io.Writer, status peer.FencingStatus) {
+func explainUnarmedNodes(out io.Writer, status fencingapi.FencingStatus) {
 	for _, n := range status.Nodes {
 		switch {
-		case n.State != peer.FencingUnarmed || len(status.Warnings) > 0:
+		case n.State != fencingapi.FencingUnarmed || len(status.Warnings) > 0:
 		case n.Ready:
 			_, _ = fmt.Fprintf(out, "Node %s has just become Ready, and has a minute to arm its lease before this command warns.\n", n.Name)
 		default:

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
 func fencingFenceCommand() *cobra.Command {
@@ -40,7 +40,7 @@ lease was revoked, but the node is not fenced when the command ends.`,
 			Effects:    "This cordons node " + node + " and kills its pods, which lose their unwritten data.",
 			Unattended: cli.Refuse(fmt.Sprintf("nothing was changed: this kills the pods of node %s; check `controld whatif node %[1]s`, and add --yes", node)),
 		}
-		if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.FenceNode(ctx, node) }); !sent {
+		if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return fencingapi.NewClient(admin).FenceNode(ctx, node) }); !sent {
 			return err
 		}
 		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s is cordoned and its lease is revoked. Run `kubectl uncordon %[1]s` when it is repaired.\n", node)
@@ -48,7 +48,7 @@ lease was revoked, but the node is not fenced when the command ends.`,
 			return err
 		}
 		_, _ = fmt.Fprintln(c.OutOrStdout(), "Waiting for the lease to expire.")
-		if err := awaitFenced(c.Context(), c.OutOrStdout(), admin.Fencing, node, *timeout); err != nil {
+		if err := awaitFenced(c.Context(), c.OutOrStdout(), fencingapi.NewClient(admin).Fencing, node, *timeout); err != nil {
 			return cli.Exit(cli.ExitDegraded, err)
 		}
 		_, err = fmt.Fprintf(c.OutOrStdout(), "Node %s is fenced, and its pods are being replaced.\n", node)
@@ -58,17 +58,17 @@ lease was revoked, but the node is not fenced when the command ends.`,
 }
 
 // awaitFenced waits for the proof that a revoked lease has expired.
-func awaitFenced(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.FencingStatus, error), node string, timeout time.Duration) (err error) {
+func awaitFenced(ctx context.Context, out io.Writer, getStatus func(context.Context) (fencingapi.FencingStatus, error), node string, timeout time.Duration) (err error) {
 	for progress := cli.Watch(out, 500*time.Millisecond); progress.Next(ctx); {
-		var status peer.FencingStatus
+		var status fencingapi.FencingStatus
 		status, err = getStatus(ctx)
-		switch i := slices.IndexFunc(status.Nodes, func(n peer.FencingNode) bool { return n.Name == node }); {
+		switch i := slices.IndexFunc(status.Nodes, func(n fencingapi.FencingNode) bool { return n.Name == node }); {
 		case err != nil: // This peer may be restarting.
 		case i < 0:
 			return fmt.Errorf("node %s has been deleted", node)
-		case status.Nodes[i].State == peer.FencingFenced:
+		case status.Nodes[i].State == fencingapi.FencingFenced:
 			return nil
-		case status.Nodes[i].State == peer.FencingRevoked || status.Nodes[i].State == peer.FencingUnproven:
+		case status.Nodes[i].State == fencingapi.FencingRevoked || status.Nodes[i].State == fencingapi.FencingUnproven:
 			err = fmt.Errorf("node %s is not fenced yet: %s", node, status.Nodes[i].Reason)
 		default:
 			return fmt.Errorf("node %s has taken a new lease: check that it is still cordoned and that all peers are upgraded", node)

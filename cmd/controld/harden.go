@@ -13,10 +13,11 @@ import (
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 func hardenCommand() *cobra.Command {
-	var q peer.HardenRequest
+	var q securityapi.HardenRequest
 	var wait time.Duration
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "harden",
@@ -60,9 +61,9 @@ except by restoring an earlier snapshot.`,
 }
 
 // previewHarden fails for blockers only in a dry run, because they do not keep the operator from watching a rollout.
-func previewHarden(c *cobra.Command, q peer.HardenRequest) error {
+func previewHarden(c *cobra.Command, q securityapi.HardenRequest) error {
 	q.DryRun = true
-	result, err := admin.Harden(c.Context(), q)
+	result, err := securityapi.NewClient(admin).Harden(c.Context(), q)
 	if err != nil {
 		return cli.PreviewUnavailable(err) // Only a dry run fails if the workloads cannot be checked.
 	}
@@ -73,7 +74,7 @@ func previewHarden(c *cobra.Command, q peer.HardenRequest) error {
 	return err
 }
 
-func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error {
+func runHarden(c *cobra.Command, q securityapi.HardenRequest, wait time.Duration) error {
 	plan := cli.Plan{Preview: func(io.Writer) error { return previewHarden(c, q) }}
 	if !cli.DryRun(c) {
 		plan.Effects = "A change restarts the peers one at a time, and then every noded. Pods keep running. Only a restore undoes the first hardening of a cluster."
@@ -81,7 +82,7 @@ func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error
 	if proceed, err := cli.Confirm(c, plan); !proceed {
 		return err
 	}
-	result, err := admin.Harden(c.Context(), q)
+	result, err := securityapi.NewClient(admin).Harden(c.Context(), q)
 	if err != nil {
 		return err
 	}
@@ -92,7 +93,7 @@ func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), wait)
 	defer cancel()
-	status, err := awaitSecurityRollout(ctx, admin.Security, result.Settings, progress)
+	status, err := awaitSecurityRollout(ctx, securityapi.NewClient(admin).Security, result.Settings, progress)
 	if err != nil {
 		return err
 	}

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 const standardProfileEffects = `  Secrets are encrypted at rest, and a rollback to an earlier release needs a restore.
@@ -29,7 +29,7 @@ Next steps (see /usr/share/doc/controld/docs/security/hardening.md):
   Rotate the CAs to revoke the admin kubeconfigs that were issued before hardening.
 `
 
-func printHardenChanges(w io.Writer, r peer.HardenResult) {
+func printHardenChanges(w io.Writer, r securityapi.HardenResult) {
 	fmt.Fprintf(w, "current: %s\nnew:     %s\n", r.Previous, r.Settings)
 	if !r.Previous.Hardened() {
 		fmt.Fprint(w, standardProfileEffects)
@@ -42,7 +42,7 @@ func printHardenChanges(w io.Writer, r peer.HardenResult) {
 	}
 }
 
-func printRejectedWorkloads(w io.Writer, rejected []peer.AffectedWorkload) {
+func printRejectedWorkloads(w io.Writer, rejected []securityapi.AffectedWorkload) {
 	for _, a := range rejected {
 		fmt.Fprintf(w, "warning: %s %s/%s: %s\n", a.Kind, a.Namespace, a.Name, a.Effect)
 	}
@@ -51,7 +51,7 @@ func printRejectedWorkloads(w io.Writer, rejected []peer.AffectedWorkload) {
 	}
 }
 
-func printHardenPreview(w io.Writer, r peer.HardenResult) error {
+func printHardenPreview(w io.Writer, r securityapi.HardenResult) error {
 	printHardenChanges(w, r)
 	for _, blocker := range r.Blockers {
 		fmt.Fprintf(w, "blocker: %s\n", blocker)

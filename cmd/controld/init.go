@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -130,7 +131,7 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	o.Out = cli.ProgressWriter(c)
 	tokens, err := readPresharedTokens(f.tokenFiles, c.InOrStdin())
 	keyFile, keyFileErr := openRecoveryKeyFile(f.recoveryKeyFile)
-	if err := errors.Join(err, keyFileErr, peer.CheckTokenTTL(f.tokenTTL)); err != nil {
+	if err := errors.Join(err, keyFileErr, membershipapi.CheckTokenTTL(f.tokenTTL)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
@@ -141,7 +142,7 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	}
 	result := newChangeResult(outcome)
 	for _, token := range tokens {
-		registered, err := admin.RegisterToken(ctx, peer.PresharedTokenRequest{Token: token, TTL: f.tokenTTL})
+		registered, err := membershipapi.NewClient(admin).RegisterToken(ctx, membershipapi.PresharedTokenRequest{Token: token, TTL: f.tokenTTL})
 		if err != nil {
 			return fmt.Errorf("the cluster is running, but a token was not registered: %w", err)
 		}
@@ -151,7 +152,7 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 		result.Changed = true
 	}
 	// The key comes last, so that no later failure can lose a key that is printed only once.
-	if err := setRecoveryKey(ctx, admin, keyFile, keepExistingKey, &result); err != nil {
+	if err := setRecoveryKey(ctx, localRecoveryKeyStore(), keyFile, keepExistingKey, &result); err != nil {
 		if cli.JSON(c) || f.recoveryKeyFile != "" {
 			return fmt.Errorf("the cluster is running, but its recovery key was not set: %w", err)
 		}

@@ -8,9 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 )
 
@@ -48,7 +50,7 @@ func memberCommand() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			plan := cli.Plan{Effects: "This removes the peer " + args[0] + " permanently. Its host must be reset before it can join again."}
-			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.RemovePeer(ctx, args[0]) }); !sent {
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return membershipapi.NewClient(admin).RemovePeer(ctx, args[0]) }); !sent {
 				return err
 			}
 			_, err := fmt.Fprintf(c.OutOrStdout(), "%s is removed; run `controld reset --yes` on that host to delete its data\n", args[0])
@@ -84,14 +86,14 @@ If the command is interrupted, run it again to resume.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			plan := cli.Plan{
 				Effects: fmt.Sprintf("This waits until %s is a voting peer, and then removes %s permanently.", with, args[0]),
-				Preview: func(io.Writer) error { return enroll.CheckReplace(c.Context(), admin, args[0], with) },
+				Preview: func(io.Writer) error { return enroll.CheckReplace(c.Context(), localMembers(), args[0], with) },
 			}
 			if proceed, err := cli.Confirm(c, plan); !proceed {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
 			defer cancel()
-			return enroll.Replace(ctx, admin, args[0], with, c.OutOrStdout())
+			return enroll.Replace(ctx, localMembers(), args[0], with, c.OutOrStdout())
 		},
 	})
 	c.Flags().StringVar(&with, "with", "", "name or ID of the new peer")
@@ -134,4 +136,11 @@ func resetCommand(f *flags) *cobra.Command {
 		},
 	})
 	return c
+}
+
+func localMembers() enroll.Members {
+	return struct {
+		*peer.Admin
+		membershipapi.Client
+	}{admin, membershipapi.NewClient(admin)}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/networks/networksapi"
 )
 
 func networksCommand() *cobra.Command {
@@ -23,7 +24,7 @@ each node.`,
 		Example: "  controld networks",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			s, err := admin.Networks(c.Context())
+			s, err := networksapi.NewClient(admin).Networks(c.Context())
 			if err != nil {
 				return err
 			}
@@ -35,7 +36,7 @@ each node.`,
 	return c
 }
 
-func printNetworks(w io.Writer, s peer.NetworksStatus) error {
+func printNetworks(w io.Writer, s networksapi.NetworksStatus) error {
 	t := cli.NewTable(w)
 	fmt.Fprintf(t, "pods\t%s\nservices\t%s\n", s.Networks.Pods, s.Networks.Services)
 	if len(s.Waiting) > 0 {
@@ -67,7 +68,7 @@ the progress.`,
 		ValidArgsFunction: cli.Positional(cli.Values("ipv6", "ipv4")),
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
-			var q peer.FamilyRequest
+			var q networksapi.FamilyRequest
 			if q.Family, err = networks.ParseFamily(args[0]); err != nil {
 				return err
 			}
@@ -75,7 +76,7 @@ the progress.`,
 				return err
 			}
 			plan := cli.Plan{Effects: fmt.Sprintf("This adds %s to the cluster. %s", q.Family, networkChangeEffects)}
-			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.AddFamily(ctx, q) }); !sent {
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return networksapi.NewClient(admin).AddFamily(ctx, q) }); !sent {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
@@ -115,7 +116,9 @@ progress.`,
 				return err
 			}
 			plan := cli.Plan{Effects: fmt.Sprintf("This expands the pod network to %s. %s", pods, networkChangeEffects)}
-			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.ExpandPodNetwork(ctx, peer.ExpandRequest{Pods: pods}) }); !sent {
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error {
+				return networksapi.NewClient(admin).ExpandPodNetwork(ctx, networksapi.ExpandRequest{Pods: pods})
+			}); !sent {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
@@ -138,10 +141,10 @@ func defaultCIDRHelp(r networks.Ranges) string { return fmt.Sprintf("(default %s
 
 // awaitNetworks waits until every peer and node uses the cluster's CIDRs, and prints which host it is waiting for. It
 // tolerates errors, because the local peer restarts meanwhile.
-func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer, change string) (peer.NetworksStatus, error) {
+func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer, change string) (networksapi.NetworksStatus, error) {
 	pending := "this peer"
 	for progress := cli.Watch(out, time.Second); progress.Next(ctx); {
-		s, err := admin.Networks(ctx)
+		s, err := networksapi.NewClient(admin).Networks(ctx)
 		if err == nil && len(s.Waiting) == 0 {
 			return s, nil
 		}
@@ -150,5 +153,5 @@ func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer, change
 			progress.Show("waiting for " + pending)
 		}
 	}
-	return peer.NetworksStatus{}, fmt.Errorf("%s, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", change, pending)
+	return networksapi.NetworksStatus{}, fmt.Errorf("%s, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", change, pending)
 }

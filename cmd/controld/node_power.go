@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 )
 
 func nodeCommand() *cobra.Command {
@@ -56,7 +56,7 @@ of the off command. For a host that hangs, add --hard and --force.`),
 }
 
 func powerSwitchCommand(action, short, long string) *cobra.Command {
-	request := peer.PowerRequest{Action: action}
+	request := powerapi.PowerRequest{Action: action}
 	var wait time.Duration
 	c := &cobra.Command{
 		Use:               action + " NAME",
@@ -79,8 +79,8 @@ func powerSwitchCommand(action, short, long string) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
 			defer cancel()
-			return awaitPowerRequest(ctx, c.OutOrStdout(), request.Node, submitted.ID, func() (peer.PowerStatus, error) {
-				return admin.Power(ctx, request.Node, false)
+			return awaitPowerRequest(ctx, c.OutOrStdout(), request.Node, submitted.ID, func() (powerapi.PowerStatus, error) {
+				return powerapi.NewClient(admin).Power(ctx, request.Node, false)
 			})
 		},
 	}
@@ -94,9 +94,9 @@ func powerSwitchCommand(action, short, long string) *cobra.Command {
 	return cli.Disruptive(c)
 }
 
-func submitPowerRequest(c *cobra.Command, request peer.PowerRequest) (submitted peer.PowerProgress, sent bool, err error) {
+func submitPowerRequest(c *cobra.Command, request powerapi.PowerRequest) (submitted powerapi.PowerProgress, sent bool, err error) {
 	submit := func(ctx context.Context) (err error) {
-		submitted, err = admin.RequestPower(ctx, request)
+		submitted, err = powerapi.NewClient(admin).RequestPower(ctx, request)
 		return err
 	}
 	if request.Action == "on" {
@@ -116,7 +116,7 @@ func submitPowerRequest(c *cobra.Command, request peer.PowerRequest) (submitted 
 
 // awaitPowerRequest prints the progress of a request until it ends. It outlasts read errors, because switching off the
 // leader causes an election.
-func awaitPowerRequest(ctx context.Context, out io.Writer, node, id string, read func() (peer.PowerStatus, error)) error {
+func awaitPowerRequest(ctx context.Context, out io.Writer, node, id string, read func() (powerapi.PowerStatus, error)) error {
 	for progress := cli.Watch(out, 500*time.Millisecond); progress.Next(ctx); {
 		var line string
 		status, err := read()
@@ -155,7 +155,7 @@ and show the latest power request. The exit code is 2 if a check fails.`,
 		ValidArgsFunction: cli.Positional(completeNodes),
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			status, err := admin.Power(c.Context(), args[0], true)
+			status, err := powerapi.NewClient(admin).Power(c.Context(), args[0], true)
 			if err != nil {
 				return err
 			}

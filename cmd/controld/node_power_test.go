@@ -11,10 +11,11 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 )
 
 func TestAwaitPowerRequest_OutcomesAfterAnElection(t *testing.T) {
-	for want, progress := range map[string]peer.PowerProgress{
+	for want, progress := range map[string]powerapi.PowerProgress{
 		"host4 is off\nerror: <nil>": {ID: "own", Action: "Off", Phase: "Succeeded"},
 		"host4 is on\nerror: <nil>":  {ID: "own", Action: "Cycle", Phase: "Succeeded"},
 		"error: host4: wrong BMC":    {ID: "own", Phase: "Failed", Message: "wrong BMC"},
@@ -23,12 +24,12 @@ func TestAwaitPowerRequest_OutcomesAfterAnElection(t *testing.T) {
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		var out strings.Builder
-		err := awaitPowerRequest(ctx, &out, "host4", "own", func() (peer.PowerStatus, error) {
+		err := awaitPowerRequest(ctx, &out, "host4", "own", func() (powerapi.PowerStatus, error) {
 			if out.Len() == 0 {
-				return peer.PowerStatus{}, errors.New("no leader")
+				return powerapi.PowerStatus{}, errors.New("no leader")
 			}
 			cancel()
-			return peer.PowerStatus{Request: &progress}, nil
+			return powerapi.PowerStatus{Request: &progress}, nil
 		})
 		cancel()
 		if got := fmt.Sprintf("%serror: %v", &out, err); !strings.Contains(got, want) {

@@ -7,8 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 )
 
 func packageFieldsCommand() *cobra.Command {
@@ -18,7 +19,7 @@ func packageFieldsCommand() *cobra.Command {
 		Example: "  controld package-fields",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			fields := daemon.PackageFields()
+			fields := apiserver.Support(kubeversion.Built).Fields()
 			for _, name := range slices.Sorted(maps.Keys(fields)) {
 				if _, err := fmt.Fprintf(c.OutOrStdout(), "%s=%s\n", name, fields[name]); err != nil {
 					return err

@@ -10,13 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/health"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/features/power/sitepower"
 )
 
 func poweroffCommand() *cobra.Command {
-	var request peer.PoweroffRequest
+	var request powerapi.PoweroffRequest
 	var cancel bool
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "poweroff",
@@ -58,14 +58,14 @@ The exit code is 2 if a host may stay on, or if a phase failed on a host.`,
 	return c
 }
 
-func requestPoweroff(ctx context.Context, request peer.PoweroffRequest) (peer.PoweroffPlan, error) {
+func requestPoweroff(ctx context.Context, request powerapi.PoweroffRequest) (powerapi.PoweroffPlan, error) {
 	// If controld hangs, a UPS daemon needs the rest of the time for its fallback.
 	ctx, cancel := context.WithTimeout(ctx, request.Deadline/2)
 	defer cancel()
-	return admin.Poweroff(ctx, request)
+	return powerapi.NewClient(admin).Poweroff(ctx, request)
 }
 
-func previewPoweroff(c *cobra.Command, request peer.PoweroffRequest) error {
+func previewPoweroff(c *cobra.Command, request powerapi.PoweroffRequest) error {
 	request.DryRun = true
 	plan, err := requestPoweroff(c.Context(), request)
 	if err != nil {
@@ -74,7 +74,7 @@ func previewPoweroff(c *cobra.Command, request peer.PoweroffRequest) error {
 	return cli.PrintPreview(c, plan, func(w io.Writer) error { printPoweroffPlan(w, plan); return nil })
 }
 
-func runPoweroff(c *cobra.Command, request peer.PoweroffRequest) error {
+func runPoweroff(c *cobra.Command, request powerapi.PoweroffRequest) error {
 	ctx, cancel := context.WithTimeout(c.Context(), request.Deadline)
 	defer cancel()
 	plan, err := requestPoweroff(ctx, request)
@@ -83,10 +83,10 @@ func runPoweroff(c *cobra.Command, request peer.PoweroffRequest) error {
 	}
 	out := cli.ProgressWriter(c)
 	printPoweroffPlan(out, plan)
-	return errors.Join(cli.Print(c, plan, nil), followPoweroff(ctx, out, admin.PoweroffProgress))
+	return errors.Join(cli.Print(c, plan, nil), followPoweroff(ctx, out, powerapi.NewClient(admin).PoweroffProgress))
 }
 
-func printPoweroffPlan(out io.Writer, plan peer.PoweroffPlan) {
+func printPoweroffPlan(out io.Writer, plan powerapi.PoweroffPlan) {
 	table := cli.NewTable(out, "PHASE", "STARTS WITHIN", "APPLIES TO")
 	for _, phase := range plan.Phases {
 		fmt.Fprintf(table, "%s\t%v\t%s\n", phase.Name, phase.LatestStart.Round(time.Second), health.Printable(phase.Subjects))
@@ -99,7 +99,7 @@ func printPoweroffPlan(out io.Writer, plan peer.PoweroffPlan) {
 }
 
 // followPoweroff prints the phases until the last one. It outlasts a restart of controld.
-func followPoweroff(ctx context.Context, out io.Writer, read func(context.Context) (peer.PoweroffProgress, error)) error {
+func followPoweroff(ctx context.Context, out io.Writer, read func(context.Context) (powerapi.PoweroffProgress, error)) error {
 	printed := 0
 	watcher := cli.Watch(out, 200*time.Millisecond)
 	watcher.ScriptPrefix = func(elapsed time.Duration) string { return fmt.Sprintf("%-6v ", elapsed.Round(time.Second)) }
@@ -129,7 +129,7 @@ func cancelPoweroff(c *cobra.Command) error {
 		return err
 	}
 	out := cli.ProgressWriter(c)
-	result, err := admin.CancelPoweroff(c.Context())
+	result, err := powerapi.NewClient(admin).CancelPoweroff(c.Context())
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func cancelPoweroff(c *cobra.Command) error {
 }
 
 func previewPoweroffCancellation(ctx context.Context, out io.Writer) error {
-	progress, err := admin.PoweroffProgress(ctx)
+	progress, err := powerapi.NewClient(admin).PoweroffProgress(ctx)
 	if err != nil {
 		return cli.PreviewUnavailable(err)
 	}

@@ -14,10 +14,12 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
+	readdresspeer "github.com/tripod-cluster/tripod/features/readdress/peer"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
+	"github.com/tripod-cluster/tripod/features/security/kubeconfig"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -79,7 +81,7 @@ controld-readdress.service runs this command.`,
 			if err := enroll.SyncVIPGrant(c.Context(), cfg); err != nil {
 				return err
 			}
-			return daemon.UpdateReaddressedFiles(cfg, f.config)
+			return readdresspeer.UpdateFiles(cfg, f.config, peer.AdminKubeconfig, kubeconfig.BreakGlassPath)
 		},
 	})
 }
@@ -101,7 +103,7 @@ func (o readdressOptions) validate(mapping []string, dryRun bool) error {
 
 func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 	ctx := c.Context()
-	var status peer.ReaddressStatus
+	var status readdressapi.ReaddressStatus
 	switch {
 	case o.cancel:
 		plan := cli.Plan{
@@ -111,22 +113,24 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 		if proceed, err := cli.Confirm(c, plan); !proceed {
 			return err
 		}
-		status, err = callWhileRestarting(ctx, peer.CancelReaddressRoute, hostapi.None{})
+		status, err = callWhileRestarting(ctx, readdressapi.CancelReaddressRoute, hostapi.None{})
 	case len(mapping) == 0:
-		status, err = hostapi.Call(ctx, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{Manual: true})
+		status, err = hostapi.Call(ctx, admin, readdressapi.ReaddressStatusRoute, readdressapi.ReaddressQuery{Manual: true})
 	default:
 		if proceed, err := cli.Confirm(c, cli.Plan{Preview: func(io.Writer) error { return previewReaddress(c, mapping) }}); !proceed {
 			return err
 		}
-		status, err = callWhileRestarting(ctx, peer.ReaddressRoute, peer.ReaddressRequest{Mapping: mapping})
+		status, err = callWhileRestarting(ctx, readdressapi.ReaddressRoute, readdressapi.ReaddressRequest{Mapping: mapping})
 	}
 	if err != nil {
 		return err
 	}
 	// A peer that does not answer may be restarting at its new address.
-	mayHaveMoved := func(c peer.AddressChange) bool { return c.State == peer.AddressUnreachable && c.From != c.To }
-	if len(mapping) > 0 && (status.Phase != peer.ReaddressPlanned || slices.ContainsFunc(status.Changes, mayHaveMoved)) {
-		if status.Phase != peer.ReaddressComplete {
+	mayHaveMoved := func(c readdressapi.AddressChange) bool {
+		return c.State == readdressapi.AddressUnreachable && c.From != c.To
+	}
+	if len(mapping) > 0 && (status.Phase != readdressapi.ReaddressPlanned || slices.ContainsFunc(status.Changes, mayHaveMoved)) {
+		if status.Phase != readdressapi.ReaddressComplete {
 			_, _ = fmt.Fprint(c.ErrOrStderr(), formatAddressChanges(status))
 		}
 		if status, err = awaitReaddress(ctx, admin, o.wait, c.ErrOrStderr()); err != nil {
@@ -140,7 +144,7 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 }
 
 func previewReaddress(c *cobra.Command, mapping []string) error {
-	status, err := callWhileRestarting(c.Context(), peer.ReaddressRoute, peer.ReaddressRequest{Mapping: mapping, DryRun: true})
+	status, err := callWhileRestarting(c.Context(), readdressapi.ReaddressRoute, readdressapi.ReaddressRequest{Mapping: mapping, DryRun: true})
 	if err != nil {
 		return err
 	}
@@ -148,7 +152,7 @@ func previewReaddress(c *cobra.Command, mapping []string) error {
 }
 
 func previewReaddressCancellation(ctx context.Context, out io.Writer) error {
-	status, err := hostapi.Call(ctx, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{})
+	status, err := hostapi.Call(ctx, admin, readdressapi.ReaddressStatusRoute, readdressapi.ReaddressQuery{})
 	if err != nil {
 		return cli.PreviewUnavailable(err)
 	}
@@ -157,7 +161,7 @@ func previewReaddressCancellation(ctx context.Context, out io.Writer) error {
 }
 
 // callWhileRestarting repeats a request while controld is down, because an address change may be restarting it.
-func callWhileRestarting[Request any](ctx context.Context, route hostapi.Route[Request, peer.ReaddressStatus], request Request) (status peer.ReaddressStatus, err error) {
+func callWhileRestarting[Request any](ctx context.Context, route hostapi.Route[Request, readdressapi.ReaddressStatus], request Request) (status readdressapi.ReaddressStatus, err error) {
 	for attempts := cli.Watch(io.Discard, time.Second); attempts.Next(ctx); {
 		status, err = hostapi.Call(ctx, admin, route, request)
 		_, disconnected := errors.AsType[*url.Error](err)
@@ -169,21 +173,21 @@ func callWhileRestarting[Request any](ctx context.Context, route hostapi.Route[R
 }
 
 // awaitReaddress returns the final status once every reachable host is done. controld may restart meanwhile.
-func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration, out io.Writer) (final peer.ReaddressStatus, err error) {
+func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration, out io.Writer) (final readdressapi.ReaddressStatus, err error) {
 	polling, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	shown, lastActivity := "controld to respond", time.Now()
 	for progress := cli.Watch(out, time.Second); progress.Next(polling); {
 		waiting := "hosts that are unreachable or still have their old address"
-		switch status, err := hostapi.Call(polling, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{}); {
+		switch status, err := hostapi.Call(polling, admin, readdressapi.ReaddressStatusRoute, readdressapi.ReaddressQuery{}); {
 		case polling.Err() != nil:
 			continue
 		case err != nil:
 			waiting, lastActivity = "controld to restart on this host", time.Now()
-		case status.Phase == peer.ReaddressInProgress:
+		case status.Phase == readdressapi.ReaddressInProgress:
 			waiting, lastActivity = health.Printable(status.Waiting), time.Now()
-		case status.Phase == peer.ReaddressComplete || time.Since(lastActivity) > restartWait:
-			return hostapi.Call(ctx, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{Manual: true})
+		case status.Phase == readdressapi.ReaddressComplete || time.Since(lastActivity) > restartWait:
+			return hostapi.Call(ctx, admin, readdressapi.ReaddressStatusRoute, readdressapi.ReaddressQuery{Manual: true})
 		}
 		shown = waiting
 		progress.Show("waiting for " + waiting)
@@ -191,7 +195,7 @@ func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration,
 	return final, fmt.Errorf("stopped waiting for %s: the change continues, and `controld readdress` shows its progress", shown)
 }
 
-func formatAddressChanges(status peer.ReaddressStatus) string {
+func formatAddressChanges(status readdressapi.ReaddressStatus) string {
 	var text strings.Builder
 	if len(status.Changes) > 0 {
 		table := cli.NewTable(&text, "KIND", "NAME", "OLD", "NEW", "STATE")
@@ -218,24 +222,24 @@ func formatAddressChanges(status peer.ReaddressStatus) string {
 	return text.String()
 }
 
-func (o readdressOptions) summary(status peer.ReaddressStatus) string {
+func (o readdressOptions) summary(status readdressapi.ReaddressStatus) string {
 	const outside = "\nUpdate DNS records, /etc/hosts, firewalls and copies of kubeconfigs that name the old addresses."
 	switch {
-	case o.cancel && status.Phase == peer.ReaddressNone:
+	case o.cancel && status.Phase == readdressapi.ReaddressNone:
 		return "The planned address change is cancelled."
-	case status.Cancelled && status.Phase == peer.ReaddressComplete:
+	case status.Cancelled && status.Phase == readdressapi.ReaddressComplete:
 		return "The address change is cancelled, and all hosts are back at their previous addresses."
-	case status.Cancelled && status.Phase == peer.ReaddressInProgress && !o.cancel:
+	case status.Cancelled && status.Phase == readdressapi.ReaddressInProgress && !o.cancel:
 		return "The address change is cancelled. The return is waiting for " + health.Printable(status.Waiting) + "."
 	case status.Cancelled:
 		return "The address change is cancelled. Each host that has moved switches back when it has its previous address again.\n`controld readdress` shows the progress."
-	case status.Phase == peer.ReaddressPlanned:
+	case status.Phase == readdressapi.ReaddressPlanned:
 		return "The address change is planned. Each host switches when it has its new address in place of the old one."
-	case status.Phase == peer.ReaddressInProgress:
+	case status.Phase == readdressapi.ReaddressInProgress:
 		return "The address change is waiting for " + health.Printable(status.Waiting) + "."
-	case status.Phase == peer.ReaddressPartial:
+	case status.Phase == readdressapi.ReaddressPartial:
 		return "The cluster serves at its new addresses. The remaining hosts follow when they are reachable at theirs." + outside
-	case status.Phase == peer.ReaddressComplete:
+	case status.Phase == readdressapi.ReaddressComplete:
 		return "The address change is complete." + outside
 	}
 	return "No address change has been requested. See `controld readdress --help`."

@@ -7,9 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/restore/restorestate/amend"
 )
 
 func recoverCommand(f *flags) *cobra.Command {
@@ -42,7 +43,7 @@ The exit code is 2 if the cluster runs, but some volumes could not be checked.`,
 			_, err = confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
 				err := enroll.Recover(ctx, enroll.RecoverOptions{
 					Config: cfg, Revision: *rev, AcceptDataLoss: confirmed, DryRun: dryRun, Out: out,
-					Amend: daemon.ProtectVolumes, ReadLiveState: daemon.ReadLiveState,
+					Amend: amend.ProtectVolumes, ReadLiveState: supportbundle.ReadRaftCopy,
 				})
 				if errors.Is(err, enroll.ErrNoLiveState) {
 					return cli.PreviewUnavailable(err)

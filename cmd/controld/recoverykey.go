@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 func recoveryKeyCommand() *cobra.Command {
@@ -39,7 +40,7 @@ previous key.`,
 				return err
 			}
 			var result changeResult
-			if err := setRecoveryKey(c.Context(), admin, file, replaceExistingKey, &result); err != nil {
+			if err := setRecoveryKey(c.Context(), localRecoveryKeyStore(), file, replaceExistingKey, &result); err != nil {
 				return err
 			}
 			if !result.Changed {
@@ -53,10 +54,17 @@ previous key.`,
 	return c
 }
 
-// recoveryKeyStore is the part of peer.Admin that setRecoveryKey uses.
+// recoveryKeyStore is what setRecoveryKey needs from the local peer.
 type recoveryKeyStore interface {
 	Status(context.Context) (peer.Status, error)
 	SetRecoveryKey(ctx context.Context, public string) error
+}
+
+func localRecoveryKeyStore() recoveryKeyStore {
+	return struct {
+		*peer.Admin
+		securityapi.Client
+	}{admin, securityapi.NewClient(admin)}
 }
 
 // existingKeyPolicy says what happens if the cluster has a recovery key already.
@@ -98,7 +106,7 @@ func setRecoveryKey(ctx context.Context, cluster recoveryKeyStore, file recovery
 }
 
 func previewRecoveryKey(ctx context.Context, out io.Writer, file recoveryKeyFile) error {
-	current, err := currentRecoveryKey(ctx, admin, file)
+	current, err := currentRecoveryKey(ctx, localRecoveryKeyStore(), file)
 	switch {
 	case err != nil && file.path == "": // Without a file, the change does not depend on the status.
 		return cli.PreviewUnavailable(err)

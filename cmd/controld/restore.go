@@ -8,10 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/features/restore/restorestate/amend"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -34,7 +36,7 @@ type clusterRestoreResult struct {
 	// Incomplete reports that the cluster runs, but that a protective step of the restore has failed.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Tokens are created after a restore with the recovery key, whose other hosts may be new too.
-	Tokens map[pki.Role]peer.TokenResponse `json:"tokens,omitempty"`
+	Tokens map[pki.Role]membershipapi.TokenResponse `json:"tokens,omitempty"`
 }
 
 // printClusterRestore ends the output of a restore after which the cluster runs.
@@ -42,7 +44,7 @@ func printClusterRestore(ctx context.Context, c *cobra.Command, result clusterRe
 	roles := []pki.Role{pki.RolePeer, pki.RoleNode}
 	switch {
 	case withTokens && cli.JSON(c):
-		result.Tokens, err = createJoinTokens(ctx, roles, peer.TokenRequest{})
+		result.Tokens, err = createJoinTokens(ctx, roles, membershipapi.TokenRequest{})
 	case withTokens:
 		err = printJoinLines(ctx, c, roles, 0)
 	}
@@ -142,7 +144,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			o := enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name,
 				Alone: alone, DiscardUnreadableSecrets: discardSecrets,
-				Amend: daemon.AmendRestoredState, ReadLiveState: daemon.ReadLiveState, CheckSettings: daemon.CheckFeatureGates,
+				Amend: amend.State, ReadLiveState: supportbundle.ReadRaftCopy, CheckSettings: daemon.CheckFeatureGates,
 			}
 			restored, err := confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
 				o.Yes, o.DryRun, o.Out = confirmed, dryRun, out

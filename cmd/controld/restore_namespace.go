@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
 	"github.com/tripod-cluster/tripod/features/restore"
 )
 
@@ -92,7 +93,8 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 func (r *namespaceRestore) recordInTimeline(c *cobra.Command, f *flags, snapshot string) {
 	cfg, err := f.load()
 	if err == nil {
-		err = daemon.RecordNamespaceRestore(cfg, r.source.namespace, snapshot)
+		err = timeline.Append(cfg.StateDir, timeline.KindRestore, "namespace "+r.source.namespace,
+			"The namespace was restored from snapshot "+filepath.Base(snapshot))
 	}
 	if err != nil {
 		c.PrintErrf("note: the restore is missing from the timeline of `controld report`: %v\n", err)

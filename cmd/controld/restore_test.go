@@ -9,26 +9,26 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // restoredDaemon answers as a peer that has just been restored. The word of each token is its role.
 func restoredDaemon(w http.ResponseWriter, r *http.Request) {
-	var request peer.TokenRequest
+	var request membershipapi.TokenRequest
 	if err := json.NewDecoder(r.Body).Decode(&request); err != nil || request.Role == "" {
 		_, _ = w.Write([]byte("{}"))
 		return
 	}
-	_ = json.NewEncoder(w).Encode(peer.TokenResponse{Word: string(request.Role), Host: "192.0.2.1"})
+	_ = json.NewEncoder(w).Encode(membershipapi.TokenResponse{Word: string(request.Role), Host: "192.0.2.1"})
 }
 
 // The restore itself needs root and systemd, so these cases begin where it has succeeded.
 func TestClusterRestore_PrintsOnlyItsResultAsJSON(t *testing.T) {
-	tokens := map[pki.Role]peer.TokenResponse{
+	tokens := map[pki.Role]membershipapi.TokenResponse{
 		pki.RolePeer: {Word: "peer", Host: "192.0.2.1"},
 		pki.RoleNode: {Word: "node", Host: "192.0.2.1"},
 	}

@@ -12,11 +12,12 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/features/restore"
+	restorepeer "github.com/tripod-cluster/tripod/features/restore/peer"
+	"github.com/tripod-cluster/tripod/features/security/peer/snapshotkeys"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeconfigfile"
 )
 
@@ -91,7 +92,7 @@ func connectAsAdmin() (*restore.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster.Admission, cluster.ShowProgress = daemon.RestoreAdmission{}, cli.Watch(os.Stderr, 0).Show
+	cluster.Admission, cluster.ShowProgress = restorepeer.Admission{}, cli.Watch(os.Stderr, 0).Show
 	return cluster, nil
 }
 
@@ -140,7 +141,7 @@ func (s namespaceSource) withSnapshot(c *cobra.Command, f *flags, snapshot strin
 	source := restore.Source{
 		Path: path, SkipHashCheck: s.skipHashCheck, DiscardSecrets: s.discardSecrets, DocumentKey: seal.Key,
 		NewDecrypt: func(document []byte) restore.Decrypt {
-			return daemon.SnapshotDecrypter(ctx, cfg, document, key)
+			return snapshotkeys.Decrypter(ctx, cfg, document, key)
 		},
 	}
 	return use(source)

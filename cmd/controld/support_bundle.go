@@ -14,13 +14,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 func supportBundleCommand(f *flags) *cobra.Command {
-	options := daemon.SupportBundleOptions{Version: version}
+	options := supportbundle.Options{Version: version}
 	var maxSize string
 	c := cli.Exporting(&cobra.Command{
 		Use:   "support-bundle FILE",
@@ -42,7 +43,7 @@ report or the journals.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			options.MaxBytes, options.Progress = peer.Size(maxSize).Bytes(), c.ErrOrStderr()
 			switch {
-			case options.MaxBytes < daemon.MinSupportBundleBytes:
+			case options.MaxBytes < supportbundle.MinBytes:
 				return fmt.Errorf("--max-size %q is not a size of at least 1Mi, such as 50Mi or 2Gi", maxSize)
 			case options.Timeout <= 0:
 				return errors.New("--timeout must be a positive duration, such as 5m")
@@ -66,12 +67,12 @@ report or the journals.`,
 	return c
 }
 
-func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path string, options daemon.SupportBundleOptions) error {
+func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path string, options supportbundle.Options) error {
 	ctx, stop := cancelOnHangup(ctx) // A lost SSH session must not leave a temporary file behind.
 	defer stop()
-	var result daemon.SupportBundleResult
+	var result supportbundle.Result
 	err := createPrivateFile(path, func(w io.Writer) (err error) {
-		result, err = daemon.WriteSupportBundle(ctx, cfg, w, options)
+		result, err = export.WriteSupportBundle(ctx, cfg, w, options)
 		return err
 	})
 	if err != nil {

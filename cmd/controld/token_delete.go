@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -17,12 +17,14 @@ func tokenDeleteCommand() *cobra.Command {
 		Short:             "Revoke a join token",
 		Long:              "Revoke the join token with an ID that `controld token list` shows.",
 		Example:           "  controld token delete abc123",
-		ValidArgsFunction: cli.Positional(cli.Names(admin.Tokens, func(t peer.TokenInfo) string { return t.ID })),
+		ValidArgsFunction: cli.Positional(cli.Names(membershipapi.NewClient(admin).Tokens, func(t membershipapi.TokenInfo) string { return t.ID })),
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			request := peer.DeleteTokenRequest{ID: args[0]}
+			request := membershipapi.DeleteTokenRequest{ID: args[0]}
 			plan := cli.Plan{Effects: "No further host can join with this token. The hosts that have joined stay in the cluster."}
-			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return hostapi.Do(ctx, admin, peer.DeleteTokenRoute, request) }); !sent {
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error {
+				return hostapi.Do(ctx, admin, membershipapi.DeleteTokenRoute, request)
+			}); !sent {
 				return err
 			}
 			_, err := fmt.Fprintf(c.OutOrStdout(), "token %s is revoked\n", request.ID)

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 )
 
 func tokenListCommand() *cobra.Command {
@@ -18,7 +18,7 @@ func tokenListCommand() *cobra.Command {
 		Example: `  controld token list`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			tokens, err := admin.Tokens(c.Context())
+			tokens, err := membershipapi.NewClient(admin).Tokens(c.Context())
 			if err != nil {
 				return err
 			}
@@ -28,7 +28,7 @@ func tokenListCommand() *cobra.Command {
 	return c
 }
 
-func printTokens(w io.Writer, tokens []peer.TokenInfo) error {
+func printTokens(w io.Writer, tokens []membershipapi.TokenInfo) error {
 	table := cli.NewTable(w, "ID", "ROLE", "USES LEFT", "EXPIRES")
 	for _, token := range tokens {
 		uses, expires := "unlimited", "never"

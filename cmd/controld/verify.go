@@ -10,11 +10,11 @@ import (
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
+	"github.com/tripod-cluster/tripod/features/security/peer/snapshotkeys"
 )
 
 func verifyCommand(f *flags) *cobra.Command {
@@ -57,7 +57,7 @@ func verifyCommand(f *flags) *cobra.Command {
 				return err
 			}
 			defer done()
-			r, err := daemon.VerifySnapshot(c.Context(), cfg, path, skip, key)
+			r, err := snapshotkeys.Verify(c.Context(), cfg, path, skip, key)
 			if err != nil {
 				return err
 			}

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 )
 
 type cephOnWorker struct{}
@@ -19,7 +19,7 @@ func (cephOnWorker) MayStop(context.Context, string) error { return nil }
 func TestPowerOffOfACephHost_ConflictsWithAnUpgrade(t *testing.T) {
 	start := map[operation.Kind]starter{
 		operation.Upgrade:   starters[operation.Upgrade],
-		operation.PeerPower: call(peer.RequestPowerRoute, peer.PowerRequest{Node: "worker", Action: "off"}),
+		operation.PeerPower: call(powerapi.RequestPowerRoute, powerapi.PowerRequest{Node: "worker", Action: "off"}),
 	}
 	for first, second := range map[operation.Kind]operation.Kind{operation.Upgrade: operation.PeerPower, operation.PeerPower: operation.Upgrade} {
 		c := newCluster(t)

@@ -43,6 +43,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/peer/certs"
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
 	"github.com/tripod-cluster/tripod/features/security/peer/hardening"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/features/upgrade/minorupgrade"
@@ -201,7 +202,7 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 	}
 	p.networks = &networkspeer.Manager{
 		Operations: registry, Identity: id, StateDir: dir, Raft: c, ReadIndex: c.records.ReadIndex, Rotator: cas.Rotator, Log: discard,
-		NodeCertificates: func(context.Context) ([]peer.Certificates, error) { return nil, nil },
+		NodeCertificates: func(context.Context) ([]securityapi.Certificates, error) { return nil, nil },
 	}
 	p.upgrades = &upgrade.Coordinator{Operations: registry, Records: c.records, Supply: &supply.Replicator{Records: c.records}, Cluster: c, Log: discard}
 	outdated := func(ctx context.Context, kind operation.Kind) ([]string, records.Version, error) {

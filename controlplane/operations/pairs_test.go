@@ -18,6 +18,11 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
+	"github.com/tripod-cluster/tripod/features/networks/networksapi"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -46,12 +51,12 @@ var moveWorker = []string{"192.0.2.2=192.0.2.20"}
 // starters has the entry point of every kind of operation.
 var starters = map[operation.Kind]starter{
 	operation.MinorUpgrade:  call(upgrade.FinishRoute, hostapi.None{}),
-	operation.Hardening:     call(peer.HardenRoute, peer.HardenRequest{}),
-	operation.NetworkChange: call(peer.AddFamilyRoute, peer.FamilyRequest{Family: networks.IPv6}),
-	operation.Readdress:     call(peer.ReaddressRoute, peer.ReaddressRequest{Mapping: moveWorker}),
-	operation.PeerPower:     call(peer.RequestPowerRoute, peer.PowerRequest{Node: "c", Action: "off"}),
-	operation.CARotation:    call(peer.RotateCAsRoute, peer.RotationQuery{}),
-	operation.Poweroff:      call(peer.PoweroffRoute, peer.PoweroffRequest{Deadline: 10 * time.Minute}),
+	operation.Hardening:     call(securityapi.HardenRoute, securityapi.HardenRequest{}),
+	operation.NetworkChange: call(networksapi.AddFamilyRoute, networksapi.FamilyRequest{Family: networks.IPv6}),
+	operation.Readdress:     call(readdressapi.ReaddressRoute, readdressapi.ReaddressRequest{Mapping: moveWorker}),
+	operation.PeerPower:     call(powerapi.RequestPowerRoute, powerapi.PowerRequest{Node: "c", Action: "off"}),
+	operation.CARotation:    call(securityapi.RotateCAsRoute, securityapi.RotationQuery{}),
+	operation.Poweroff:      call(powerapi.PoweroffRoute, powerapi.PoweroffRequest{Deadline: 10 * time.Minute}),
 	operation.Backup:        beginRun(operation.Backup),
 	operation.BackupVerify:  beginRun(operation.BackupVerify),
 	// A restore needs a destination too, so this only asks for its admission.
@@ -73,7 +78,7 @@ var starters = map[operation.Kind]starter{
 		return err
 	},
 	operation.EnableFencing: func(ctx context.Context, p *testPeer) error {
-		return p.fencing.Configure(ctx, peer.FencingRequest{Enabled: true})
+		return p.fencing.Configure(ctx, fencingapi.FencingRequest{Enabled: true})
 	},
 	operation.KeyRotation: func(ctx context.Context, p *testPeer) error {
 		_, err := p.keys.Rotate(ctx)
@@ -181,10 +186,10 @@ func TestPairs_OnlyOneOfTwoSimultaneousOperationsStarts(t *testing.T) {
 func TestDryRun_ReportsTheConflict(t *testing.T) {
 	p, other := newCluster(t).peers[0], operation.NetworkChange.Rule()
 	must(t, starters[other.Kind](t.Context(), p))
-	result, err := hostapi.Call(t.Context(), p, peer.HardenRoute, peer.HardenRequest{DryRun: true})
+	result, err := hostapi.Call(t.Context(), p, securityapi.HardenRoute, securityapi.HardenRequest{DryRun: true})
 	must(t, err)
 	wantRefusal(t, errors.New(strings.Join(result.Blockers, "\n")), other)
-	_, err = hostapi.Call(t.Context(), p, peer.ReaddressRoute, peer.ReaddressRequest{Mapping: moveWorker, DryRun: true})
+	_, err = hostapi.Call(t.Context(), p, readdressapi.ReaddressRoute, readdressapi.ReaddressRequest{Mapping: moveWorker, DryRun: true})
 	wantRefusal(t, err, other)
 	_, err = p.upgrades.Begin(t.Context(), upgrade.Request{System: true, Check: true})
 	wantRefusal(t, err, other)
@@ -194,8 +199,8 @@ func TestPower_RemediesAndWorkersAreNotRefused(t *testing.T) {
 	p := newCluster(t).peers[0]
 	must(t, starters[operation.Hardening](t.Context(), p))
 	p.down = "c"
-	for _, request := range []peer.PowerRequest{{Node: "c", Action: "on"}, {Node: "c", Action: "cycle"}, {Node: "worker", Action: "off"}} {
-		must(t, call(peer.RequestPowerRoute, request)(t.Context(), p))
+	for _, request := range []powerapi.PowerRequest{{Node: "c", Action: "on"}, {Node: "c", Action: "cycle"}, {Node: "worker", Action: "off"}} {
+		must(t, call(powerapi.RequestPowerRoute, request)(t.Context(), p))
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -98,7 +99,7 @@ func (p legacyPeer) client(t *testing.T, token *pki.Token) *kubernetes.Clientset
 func (p legacyPeer) registerPeerToken(t *testing.T) *pki.Token {
 	token, err := pki.NewToken(pki.RolePeer, "")
 	must(t, err)
-	_, err = peer.NewAdmin(p.path("run/admin.sock")).RegisterToken(t.Context(), peer.PresharedTokenRequest{Token: jointoken.Preshared(token), TTL: time.Hour})
+	_, err = membershipapi.NewClient(peer.NewAdmin(p.path("run/admin.sock"))).RegisterToken(t.Context(), membershipapi.PresharedTokenRequest{Token: jointoken.Preshared(token), TTL: time.Hour})
 	must(t, err)
 	await(t, "discovery accepts the token", func() error { _, err := jointoken.Resolve(t.Context(), token, p.address(), nil); return err })
 	return &token
@@ -108,7 +109,7 @@ func (p legacyPeer) wantJoin(t *testing.T, token *pki.Token, want int) {
 	t.Helper()
 	client := p.client(t, token).RESTClient().(*rest.RESTClient).Client
 	body := strings.NewReader(`{"id": "2", "name": "b", "address": "192.0.2.2", "peerPort": 2380}`)
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+p.address()+peer.JoinPath, body)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+p.address()+membershipapi.JoinPath, body)
 	must(t, err)
 	request.Header.Set(peer.JoinVersionHeader, fmt.Sprint(peer.JoinVersion))
 	response, err := client.Do(request)

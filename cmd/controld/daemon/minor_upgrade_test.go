@@ -186,7 +186,7 @@ func TestCheckConfig_UsesTheEmulatedVersion(t *testing.T) {
 }
 
 func TestPackageFields_DeclareAPIsAndSettings(t *testing.T) {
-	fields := PackageFields()
+	fields := apiserver.Support(kubeversion.Built).Fields()
 	fields["Tripod-Kubernetes"] = apiserver.DefaultVersion
 	s, err := apisupport.ParseSupport(func(name string) string { return fields[name] })
 	if err != nil || s.Version != kubeversion.Built || s.Version.String() != baseversion.DefaultKubeBinaryVersion {

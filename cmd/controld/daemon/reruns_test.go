@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes/scheme"
 
+	"github.com/tripod-cluster/tripod/features/restore/restorestate/amend"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -59,7 +60,7 @@ func TestRestore_UnscheduledPodHasRunSince(t *testing.T) {
 		restored, replaced := store.New(store.Options{}), store.New(store.Options{})
 		putObject(t, restored, "Pod", "p", "u", podFieldsJSON(c.restartPolicy, "", "Pending"))
 		putObject(t, replaced, "Pod", "p", c.uid, podFieldsJSON(c.restartPolicy, c.node, c.phase))
-		AmendRestoredState(t.Context(), restored, replaced, "", io.Discard)
+		amend.State(t.Context(), restored, replaced, "", io.Discard)
 		if got := phaseAndNode(t, restored); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -77,7 +78,7 @@ func TestRestore_ScheduledPodHasFinishedSince(t *testing.T) {
 		restored, replaced := store.New(store.Options{}), store.New(store.Options{})
 		putObject(t, restored, "Pod", "p", "u", podFieldsJSON(c.restartPolicy, "n1", c.inSnapshot))
 		putObject(t, replaced, "Pod", "p", "u", podFieldsJSON(c.restartPolicy, "n1", c.latest))
-		AmendRestoredState(t.Context(), restored, replaced, "", io.Discard)
+		amend.State(t.Context(), restored, replaced, "", io.Discard)
 		if got := phaseAndNode(t, restored); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
@@ -92,7 +93,7 @@ func TestReportReruns_ListsWorkThatMayBeRepeated(t *testing.T) {
 	putObject(t, s, "Job", "suspended", "", `"spec":{"suspend":true}`)
 	putObject(t, s, "CronJob", "suspended", "", `"spec":{"suspend":true}`)
 	var out strings.Builder
-	if ReportReruns(t.Context(), s, "", &out); out.Len() > 0 {
+	if amend.ReportReruns(t.Context(), s, "", &out); out.Len() > 0 {
 		t.Errorf("got %q, want no output when nothing can run again", &out)
 	}
 
@@ -100,7 +101,7 @@ func TestReportReruns_ListsWorkThatMayBeRepeated(t *testing.T) {
 	putObject(t, s, "Job", "import", "", `"spec":{}`)
 	putObject(t, s, "CronJob", "invoices", "", `"spec":{}`)
 	putObject(t, s, "Pod", "damaged", "", "")
-	ReportReruns(t.Context(), s, "", &out)
+	amend.ReportReruns(t.Context(), s, "", &out)
 	got := slices.DeleteFunc(strings.Fields(out.String()), func(word string) bool { return !strings.Contains(word, "shop/") })
 	if want := []string{"shop/migration", "shop/import", "shop/invoices", "/registry/pods/shop/damaged:"}; !slices.Equal(got, want) {
 		t.Errorf("got the names %q, want %q, in:\n%s", got, want, &out)

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/features/restore/restorestate/amend"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -82,7 +83,7 @@ func runRestoreCases(t *testing.T, cases map[string]restoreCase) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			restored, out := stateWithObjects(t, c.snapshot), &strings.Builder{}
-			if AmendRestoredState(t.Context(), restored, stateWithObjects(t, c.current), "", out); strings.Contains(out.String(), "Warning") {
+			if amend.State(t.Context(), restored, stateWithObjects(t, c.current), "", out); strings.Contains(out.String(), "Warning") {
 				t.Errorf("got the output %s, want no warning", out)
 			}
 			for key, want := range c.want {

@@ -55,7 +55,7 @@ func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manage
 		Dir: p.Config.SnapshotDirectory, Interval: time.Duration(p.Config.SnapshotInterval), Keep: p.Config.SnapshotKeep,
 		Store: p.Store, Peer: p.Identity.ID, Destinations: snapshot.Destinations(&p.Config), Log: p.Log, Registerer: reg,
 		Verify: func(ctx context.Context, path string) (snapshot.Report, error) {
-			return VerifySnapshot(ctx, p.Config, path, false, nil)
+			return snapshotkeys.Verify(ctx, p.Config, path, false, nil)
 		},
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -125,7 +125,7 @@ func markNoAnswer(err error) error {
 }
 
 // CheckAddressChange returns an error if a stored monitor or an OSD has the old address of one of the hosts.
-func (m *Manager) CheckAddressChange(ctx context.Context, hosts []peer.AddressChange) error {
+func (m *Manager) CheckAddressChange(ctx context.Context, hosts []readdressapi.AddressChange) error {
 	c, err := m.connection()
 	if errors.Is(err, errNotConnected) || len(hosts) == 0 {
 		return nil
@@ -140,7 +140,7 @@ func (m *Manager) CheckAddressChange(ctx context.Context, hosts []peer.AddressCh
 }
 
 // checkAddressChange assumes that every host with daemons uses its old address if the OSDs could not be listed.
-func (c connection) checkAddressChange(hosts []peer.AddressChange, disks []netip.Addr, disksErr error) error {
+func (c connection) checkAddressChange(hosts []readdressapi.AddressChange, disks []netip.Addr, disksErr error) error {
 	used := map[string]bool{}
 	for _, address := range disks {
 		used[address.String()] = true

@@ -13,8 +13,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -35,7 +35,7 @@ func TestCheckAddressChange_RefusesOnlyAddressesInUse(t *testing.T) {
 		"no answer, host with daemons":    {"b.example", "192.0.2.20", silent, true},
 		"no answer, host without daemons": {"c", "192.0.2.3", silent, false},
 	} {
-		hosts, disks := []peer.AddressChange{{Name: c.host, From: c.from}}, []netip.Addr{netip.MustParseAddr("192.0.2.2")}
+		hosts, disks := []readdressapi.AddressChange{{Name: c.host, From: c.from}}, []netip.Addr{netip.MustParseAddr("192.0.2.2")}
 		if err := connectionWithMonitorOnA().checkAddressChange(hosts, disks, c.disksErr); (err != nil) != c.wantRefused {
 			t.Errorf("%s: got %v, want refused=%t", name, err, c.wantRefused)
 		}

@@ -20,7 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -125,7 +125,7 @@ func withCluster(t *testing.T, nodes int, test func(*testing.T, *testCluster)) {
 		c.setLeaseTime("6s")
 		c.advance(6 * time.Second)
 		for name := range c.hosts {
-			if s := c.status(name); s.State != peer.FencingArmed || s.WitnessesChanging || c.node(name).Annotations[fencing.Annotation] != fencing.Enabled {
+			if s := c.status(name); s.State != fencingapi.FencingArmed || s.WitnessesChanging || c.node(name).Annotations[fencing.Annotation] != fencing.Enabled {
 				t.Fatalf("got %+v after enabling, want an annotated and armed node with its final witnesses", s)
 			}
 		}
@@ -150,12 +150,12 @@ func (c *testCluster) lead(i int) (stop func()) {
 
 func (c *testCluster) configure(enabled bool, maxFenced string) {
 	c.t.Helper()
-	must(c.t, c.peers[1].Configure(c.t.Context(), peer.FencingRequest{Enabled: enabled, MaxFenced: maxFenced}))
+	must(c.t, c.peers[1].Configure(c.t.Context(), fencingapi.FencingRequest{Enabled: enabled, MaxFenced: maxFenced}))
 }
 
 func (c *testCluster) setLeaseTime(text string) {
 	c.t.Helper()
-	must(c.t, c.peers[1].Configure(c.t.Context(), peer.FencingRequest{Enabled: true, LeaseTime: text}))
+	must(c.t, c.peers[1].Configure(c.t.Context(), fencingapi.FencingRequest{Enabled: true, LeaseTime: text}))
 }
 
 func (c *testCluster) askWitness(ctx context.Context, w fencing.WitnessRef, route fencing.WitnessRoute, ref fencing.LeaseRef) (fencing.WitnessStatus, error) {
@@ -269,14 +269,14 @@ func (c *testCluster) change(f func(*testHost), names ...string) {
 func disconnect(h *testHost) { h.down = true }
 func reconnect(h *testHost)  { h.down = false }
 
-func (c *testCluster) status(name string) peer.FencingNode {
+func (c *testCluster) status(name string) fencingapi.FencingNode {
 	c.t.Helper()
 	status, err := c.peers[1].Status()
 	must(c.t, err)
-	return status.Nodes[slices.IndexFunc(status.Nodes, func(n peer.FencingNode) bool { return n.Name == name })]
+	return status.Nodes[slices.IndexFunc(status.Nodes, func(n fencingapi.FencingNode) bool { return n.Name == name })]
 }
 
-func (c *testCluster) wantState(want peer.FencingState, names ...string) {
+func (c *testCluster) wantState(want fencingapi.FencingState, names ...string) {
 	c.t.Helper()
 	for _, name := range names {
 		if got := c.status(name); got.State != want {

@@ -18,7 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
@@ -54,7 +54,7 @@ func TestLeader_FencesAtExpiryAndUnfencesAfterCleanup(t *testing.T) {
 
 		c.change(reconnect, "n1")
 		c.advance(4 * time.Second)
-		c.wantState(peer.FencingArmed, "n1", "n2", "n3")
+		c.wantState(fencingapi.FencingArmed, "n1", "n2", "n3")
 		if node := c.node("n1"); len(node.Spec.Taints) > 0 || len(node.Annotations) != 1 {
 			t.Errorf("got %v, want no taint and no released volumes", node)
 		}
@@ -90,7 +90,7 @@ func TestLeader_KeepsLeasesOfLiveNodes(t *testing.T) {
 				c.change(func(h *testHost) { h.down, h.cutFromPeers = false, false }, "n1", "n2", "n3")
 				c.advance(20 * time.Second)
 				c.wantPods("db")
-				c.wantState(peer.FencingArmed, "n1", "n2", "n3")
+				c.wantState(fencingapi.FencingArmed, "n1", "n2", "n3")
 				if got := c.status("n1").Lease; got != lease {
 					t.Errorf("got the lease %s, want %s", got, lease)
 				}
@@ -120,13 +120,13 @@ func TestLeader_NoNewLeaseUntilNextLeaderHasDeletedPods(t *testing.T) {
 		c.advance(expiredAfter)
 		c.change(reconnect, "n1")
 		c.advance(10 * time.Second)
-		c.wantState(peer.FencingFenced, "n1")
+		c.wantState(fencingapi.FencingFenced, "n1")
 		c.stopLeader()
 		allowed.Store(true)
 		c.lead(1)
 		c.advance(4 * time.Second)
 		c.wantPods()
-		c.wantState(peer.FencingArmed, "n1")
+		c.wantState(fencingapi.FencingArmed, "n1")
 	})
 }
 
@@ -136,13 +136,13 @@ func TestLeader_LimitHoldsWithTwoLeaders(t *testing.T) {
 		c.lead(1)
 		c.change(disconnect, "n1", "n2")
 		c.advance(expiredAfter + time.Second)
-		got := []peer.FencingState{c.status("n1").State, c.status("n2").State}
-		if slices.Sort(got); !slices.Equal(got, []peer.FencingState{peer.FencingBlocked, peer.FencingFenced}) || len(c.peers[0].Warnings()) != 2 {
+		got := []fencingapi.FencingState{c.status("n1").State, c.status("n2").State}
+		if slices.Sort(got); !slices.Equal(got, []fencingapi.FencingState{fencingapi.FencingBlocked, fencingapi.FencingFenced}) || len(c.peers[0].Warnings()) != 2 {
 			t.Fatalf("got %v and the warnings %q, want one blocked and one fenced node", got, c.peers[0].Warnings())
 		}
 		c.configure(true, "2")
 		c.advance(time.Second)
-		c.wantState(peer.FencingFenced, "n1", "n2")
+		c.wantState(fencingapi.FencingFenced, "n1", "n2")
 	})
 }
 
@@ -155,9 +155,9 @@ func TestLeader_HostsFailInTurn(t *testing.T) {
 			}
 			c.change(disconnect, name)
 			c.advance(expiredAfter)
-			c.wantState(peer.FencingFenced, name)
+			c.wantState(fencingapi.FencingFenced, name)
 		}
-		c.wantState(peer.FencingUnarmed, "n4")
+		c.wantState(fencingapi.FencingUnarmed, "n4")
 	})
 }
 
@@ -176,8 +176,8 @@ func TestLeader_HostsOffOnPurposeDoNotCount(t *testing.T) {
 		c.advance(time.Minute)
 		c.change(disconnect, "n1")
 		c.advance(expiredAfter)
-		c.wantState(peer.FencingSuspended, "n5")
-		c.wantState(peer.FencingFenced, "n4", "n1")
+		c.wantState(fencingapi.FencingSuspended, "n5")
+		c.wantState(fencingapi.FencingFenced, "n4", "n1")
 	})
 }
 
@@ -185,7 +185,7 @@ func TestLeader_WithoutWitnessesNeedsBMC(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.change(disconnect, "n1", "n2", "n3")
 		c.advance(time.Minute)
-		c.wantState(peer.FencingUnproven, "n1")
+		c.wantState(fencingapi.FencingUnproven, "n1")
 		c.wantPods("db")
 		c.change(func(h *testHost) { h.bmcOff = true }, "n1")
 		c.advance(30 * time.Second)
@@ -231,8 +231,8 @@ func TestRecord_VoidAfterRestoreOrNewNode(t *testing.T) {
 			c.lead(1)
 			c.advance(time.Minute)
 			c.wantPods("restored")
-			c.wantState(peer.FencingUnarmed, "n1")
-			c.wantState(peer.FencingArmed, "n2", "n3")
+			c.wantState(fencingapi.FencingUnarmed, "n1")
+			c.wantState(fencingapi.FencingArmed, "n2", "n3")
 			if fencednode.Tainted(c.node("n1")) {
 				t.Error("the taint outlived its proof")
 			}
@@ -246,7 +246,7 @@ func TestDisable_FencedNodeMustStillCleanUp(t *testing.T) {
 		c.advance(expiredAfter)
 		c.configure(false, "")
 		c.advance(time.Minute)
-		c.wantState(peer.FencingOff, "n2", "n3")
+		c.wantState(fencingapi.FencingOff, "n2", "n3")
 		if _, err := c.peers[0].CheckUnused(); err == nil || c.node("n1").Annotations[fencing.Annotation] == "" {
 			t.Errorf("got %v and %v, want fencing to be in use on n1", err, c.node("n1").Annotations)
 		}
@@ -266,10 +266,10 @@ func TestEnable_DoesNotTrustLeaseFromBeforeDisable(t *testing.T) {
 		c.change(disconnect, "n1")
 		c.configure(false, "")
 		c.advance(time.Minute)
-		c.wantState(peer.FencingReleasing, "n1")
+		c.wantState(fencingapi.FencingReleasing, "n1")
 		c.configure(true, "")
 		c.advance(time.Minute)
-		c.wantState(peer.FencingUnarmed, "n1")
+		c.wantState(fencingapi.FencingUnarmed, "n1")
 		c.wantPods("db")
 	})
 }
@@ -278,7 +278,7 @@ func TestStatus_NewNodeIsWarnedAboutOnlyAfterArmingTime(t *testing.T) {
 	withCluster(t, 2, func(t *testing.T, c *testCluster) {
 		must(t, c.kube.Tracker().Add(testNode("new")))
 		c.advance(time.Second)
-		c.wantState(peer.FencingUnarmed, "new")
+		c.wantState(fencingapi.FencingUnarmed, "new")
 		early := c.peers[0].Warnings()
 		c.advance(armingTime)
 		if late := c.peers[0].Warnings(); len(early) != 0 || len(late) != 1 {
@@ -302,7 +302,7 @@ func TestLeader_RejectedDeletionDoesNotKeepNodeFenced(t *testing.T) {
 			if nodeReturns {
 				c.change(reconnect, "n1")
 				c.advance(10 * time.Second)
-				c.wantState(peer.FencingArmed, "n1")
+				c.wantState(fencingapi.FencingArmed, "n1")
 				return
 			}
 			allowed.Store(true)

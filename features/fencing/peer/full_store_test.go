@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
 func (c *testCluster) spaceAlarm(action pb.AlarmRequest_AlarmAction) {
@@ -33,12 +33,12 @@ func TestFullStore_PodsRunUnarmedUntilThereIsSpace(t *testing.T) {
 					if h := c.hosts["n1"].holder; !h.MayStart(time.Since(c.started)) {
 						t.Fatalf("got %+v, want a holder whose pods may run", h)
 					}
-					c.wantState(peer.FencingUnarmed, "n1")
+					c.wantState(fencingapi.FencingUnarmed, "n1")
 				}
 				c.change(reconnect, "n2", "n3")
 				c.spaceAlarm(pb.AlarmRequest_DEACTIVATE)
 				c.advance(time.Minute)
-				c.wantState(peer.FencingArmed, "n1", "n2", "n3")
+				c.wantState(fencingapi.FencingArmed, "n1", "n2", "n3")
 				c.wantPods("db")
 			})
 		})

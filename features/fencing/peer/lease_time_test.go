@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
-func (c *testCluster) clusterStatus() peer.FencingStatus {
+func (c *testCluster) clusterStatus() fencingapi.FencingStatus {
 	c.t.Helper()
 	status, err := c.peers[1].Status()
 	must(c.t, err)
@@ -35,7 +35,7 @@ func TestLeaseTime_DefaultAppliesOnlyWhenNewlyEnabled(t *testing.T) {
 		c.configure(false, "")
 		c.configure(true, "")
 		for _, invalid := range []string{"40", "0s", "5s", "301s", "6500ms", "-10s"} {
-			if c.peers[0].Configure(t.Context(), peer.FencingRequest{Enabled: true, LeaseTime: invalid}) == nil {
+			if c.peers[0].Configure(t.Context(), fencingapi.FencingRequest{Enabled: true, LeaseTime: invalid}) == nil {
 				t.Errorf("%q was accepted", invalid)
 			}
 		}

@@ -3,16 +3,16 @@ package peer
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
 type metrics struct {
 	fenced      *prometheus.CounterVec
 	deletedPods prometheus.Counter
-	status      func() (peer.FencingStatus, error)
+	status      func() (fencingapi.FencingStatus, error)
 }
 
-func newMetrics(status func() (peer.FencingStatus, error)) *metrics {
+func newMetrics(status func() (fencingapi.FencingStatus, error)) *metrics {
 	m := &metrics{
 		status: status,
 		fenced: prometheus.NewCounterVec(prometheus.CounterOpts{

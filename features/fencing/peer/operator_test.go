@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -25,12 +25,12 @@ func TestFenceNode_LiveNodeStaysFencedUntilUncordoned(t *testing.T) {
 			c.advance(time.Minute)
 			c.wantPods()
 			must(t, c.peers[1].FenceNode(t.Context(), "n1"))
-			if s := c.status("n1"); s.State != peer.FencingFenced || !strings.Contains(s.Reason, "kubectl uncordon n1") {
+			if s := c.status("n1"); s.State != fencingapi.FencingFenced || !strings.Contains(s.Reason, "kubectl uncordon n1") {
 				t.Errorf("got %+v, want a fenced node and the next step", s)
 			}
 			c.changeNode("n1", func(node *corev1.Node) { node.Spec.Unschedulable = false })
 			c.advance(5 * time.Second)
-			c.wantState(peer.FencingArmed, "n1")
+			c.wantState(fencingapi.FencingArmed, "n1")
 		})
 	}
 }
@@ -56,9 +56,9 @@ func TestDryRun_LeavesTheNodeArmed(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		ctx := hostapi.ServingDryRun(t.Context())
 		must(t, c.peers[1].FenceNode(ctx, "n1"))
-		must(t, c.peers[1].Configure(ctx, peer.FencingRequest{Enabled: false}))
+		must(t, c.peers[1].Configure(ctx, fencingapi.FencingRequest{Enabled: false}))
 		c.advance(time.Minute)
-		c.wantState(peer.FencingArmed, "n1")
+		c.wantState(fencingapi.FencingArmed, "n1")
 		c.wantPods("db")
 	})
 }

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
 func (c *testCluster) changeNode(name string, change func(*corev1.Node)) {
@@ -71,7 +71,7 @@ func TestOutage_BlockedHostGetsAMinuteAfterAnotherReturns(t *testing.T) {
 		c.advance(time.Second)
 		c.change(disconnect, "n1")
 		c.advance(2 * time.Minute)
-		c.wantState(peer.FencingBlocked, "n1")
+		c.wantState(fencingapi.FencingBlocked, "n1")
 		c.change(reconnect, "n2")
 		c.advance(time.Minute)
 		c.wantPods("db")
@@ -106,7 +106,7 @@ func TestLeader_FencesHostThatDoesNotSurviveAMove(t *testing.T) {
 		c.wantPods("db")
 		c.paused.Store(false)
 		c.advance(sweepInterval + time.Second)
-		c.wantState(peer.FencingFenced, "n1")
+		c.wantState(fencingapi.FencingFenced, "n1")
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -77,7 +77,7 @@ func (c *controller) checkWithoutQuorum(ctx context.Context, n nodeLease, p *pro
 		p.powerBeforeRevocation.off = time.Time{} // If the limit blocks the revocation, the next attempt needs a new read.
 		return c.revoke(ctx, n, p)
 	}
-	if len(answers) == 0 && !n.overdue() || n.Obstacle == peer.FencingBlocked && c.limitReached(n) {
+	if len(answers) == 0 && !n.overdue() || n.Obstacle == fencingapi.FencingBlocked && c.limitReached(n) {
 		c.queue.AddAfter(n.node.Name, obstacleInterval)
 		return nil
 	}
@@ -92,7 +92,7 @@ func (c *controller) retryUnproven(ctx context.Context, n nodeLease, p *proofPro
 		c.queue.AddAfter(n.node.Name, retryInterval)
 		return nil
 	}
-	return c.reportObstacle(ctx, n, peer.FencingUnproven, failures)
+	return c.reportObstacle(ctx, n, fencingapi.FencingUnproven, failures)
 }
 
 func (c *controller) closeIncident(ctx context.Context, n nodeLease) error {
@@ -108,7 +108,7 @@ func (c *controller) clearObstacle(ctx context.Context, n nodeLease) error {
 	return c.write(ctx, n)
 }
 
-func (c *controller) reportObstacle(ctx context.Context, n nodeLease, obstacle peer.FencingState, cause error) error {
+func (c *controller) reportObstacle(ctx context.Context, n nodeLease, obstacle fencingapi.FencingState, cause error) error {
 	c.queue.AddAfter(n.node.Name, obstacleInterval)
 	if n.Obstacle == obstacle {
 		return nil
@@ -146,7 +146,7 @@ func (c *controller) revoke(ctx context.Context, n nodeLease, p *proofProgress) 
 	}
 	if c.limitReached(n) {
 		p.blockedBy, p.blockedAt = current.maxFenced(), time.Now()
-		return c.reportObstacle(ctx, n, peer.FencingBlocked, fmt.Errorf("the limit of %s is reached", current.maxFenced()))
+		return c.reportObstacle(ctx, n, fencingapi.FencingBlocked, fmt.Errorf("the limit of %s is reached", current.maxFenced()))
 	}
 	if err := c.storeRevocation(ctx, n, current, version); err != nil {
 		return err

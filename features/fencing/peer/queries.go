@@ -9,7 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
 // Fenceable returns a function that reports whether a node would be fenced if it alone failed now.
@@ -64,7 +64,7 @@ func (m *Manager) Explain(node *corev1.Node) string {
 	}
 	n := m.leaseOf(node)
 	s := describeNode(n, current)
-	if s.State == peer.FencingArmed && m.checkPaused() {
+	if s.State == fencingapi.FencingArmed && m.checkPaused() {
 		return "The node would not be fenced now, because " + pauseReason + "."
 	}
 	text := "The node " + statePhrases[s.State]
@@ -72,11 +72,11 @@ func (m *Manager) Explain(node *corev1.Node) string {
 		text += ": " + strings.TrimSuffix(s.Reason, ".")
 	}
 	switch {
-	case s.State == peer.FencingArmed && n.overdue():
+	case s.State == fencingapi.FencingArmed && n.overdue():
 		text += ". It has stopped contacting the peers, and will be fenced unless it renews its lease at " + strings.Join(s.Witnesses, ", ")
-	case s.State == peer.FencingArmed:
+	case s.State == fencingapi.FencingArmed:
 		text += ". It renews its lease at " + strings.Join(s.Witnesses, ", ")
-	case s.State == peer.FencingFenced && s.ExemptPods > 0:
+	case s.State == fencingapi.FencingFenced && s.ExemptPods > 0:
 		text += ". Its exempt pods were not deleted and may still be running"
 	}
 	return text + "."

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 )
 
 const (
@@ -43,9 +43,9 @@ type record struct {
 
 	// Obstacle is FencingBlocked or FencingUnproven if the node is silent but cannot be fenced. It is stored so that every
 	// peer can report it.
-	Obstacle peer.FencingState `json:"obstacle,omitempty"`
-	FencedAt time.Time         `json:"fencedAt,omitzero"`
-	Proof    string            `json:"proof,omitempty"`
+	Obstacle fencingapi.FencingState `json:"obstacle,omitempty"`
+	FencedAt time.Time               `json:"fencedAt,omitzero"`
+	Proof    string                  `json:"proof,omitempty"`
 	// Pods names the pods of Lease.Deleting, so that the next leader finds them even if its cache is behind.
 	Pods []podRef `json:"pods,omitempty"`
 	// ReleasedVolumes names the PersistentVolumes that may be detached.

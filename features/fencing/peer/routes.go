@@ -15,7 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -99,7 +99,7 @@ func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
 		m.limitPerNode(hostapi.Handle(fencing.SyncRoute, m.serveSync)),
 		m.limitPerNode(hostapi.Handle(fencing.SuspectsRoute, m.serveSuspects)),
-		hostapi.Handle(peer.FencingRoute, func(ctx context.Context, _ hostapi.None) (peer.FencingStatus, error) {
+		hostapi.Handle(fencingapi.FencingRoute, func(ctx context.Context, _ hostapi.None) (fencingapi.FencingStatus, error) {
 			stale := m.cfg.Records.ReadIndex(ctx) != nil
 			status, err := m.Status()
 			if stale {
@@ -107,8 +107,8 @@ func (m *Manager) Routes() []hostapi.Handler {
 			}
 			return status, err
 		}),
-		hostapi.Handle(peer.SetFencingRoute, hostapi.NoResponse(m.Configure)),
-		hostapi.Handle(peer.FenceNodeRoute, hostapi.NoResponse(func(ctx context.Context, q peer.FenceNodeRequest) error {
+		hostapi.Handle(fencingapi.SetFencingRoute, hostapi.NoResponse(m.Configure)),
+		hostapi.Handle(fencingapi.FenceNodeRoute, hostapi.NoResponse(func(ctx context.Context, q fencingapi.FenceNodeRequest) error {
 			return m.FenceNode(ctx, q.Node)
 		})),
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/autoscaling"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
@@ -52,7 +52,7 @@ func limitFor(maxFenced string, nodes int) (int, error) {
 }
 
 // Configure stores the settings. It changes nothing if they are in effect already.
-func (m *Manager) Configure(ctx context.Context, request peer.FencingRequest) error {
+func (m *Manager) Configure(ctx context.Context, request fencingapi.FencingRequest) error {
 	if _, err := limitFor(cmp.Or(request.MaxFenced, defaultMaxFenced), 0); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (m *Manager) Configure(ctx context.Context, request peer.FencingRequest) er
 	}
 }
 
-func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest, leaseSeconds int) error {
+func (m *Manager) tryConfigure(ctx context.Context, request fencingapi.FencingRequest, leaseSeconds int) error {
 	if err := m.cfg.Records.ReadIndex(ctx); err != nil {
 		return fmt.Errorf("read the fencing settings: %w: see `controld status`", err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/autoscaling"
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
@@ -26,7 +26,7 @@ const (
 )
 
 // Status returns the fencing state of all nodes, as of this peer's local store.
-func (m *Manager) Status() (peer.FencingStatus, error) {
+func (m *Manager) Status() (fencingapi.FencingStatus, error) {
 	status, err := m.nodeStatus()
 	if status.Paused = status.Enabled && m.checkPaused(); status.Paused {
 		status.Warnings = slices.Insert(status.Warnings, 0, pauseReason)
@@ -35,25 +35,25 @@ func (m *Manager) Status() (peer.FencingStatus, error) {
 }
 
 // nodeStatus omits a pause, which `controld status` reports as a part of the power-off.
-func (m *Manager) nodeStatus() (peer.FencingStatus, error) {
+func (m *Manager) nodeStatus() (fencingapi.FencingStatus, error) {
 	if !m.cachesSynced() {
-		return peer.FencingStatus{}, errNotReady
+		return fencingapi.FencingStatus{}, errNotReady
 	}
 	current, _, err := m.leases.settings()
 	if err != nil {
-		return peer.FencingStatus{}, err
+		return fencingapi.FencingStatus{}, err
 	}
 	nodes, now := m.allNodes(), time.Now()
 	slices.SortFunc(nodes, func(a, b nodeLease) int { return cmp.Compare(a.node.Name, b.node.Name) })
 	pool := newWitnessPool(nodes, m.cfg.PeerMatcher())
-	status := peer.FencingStatus{Enabled: current.Enabled, MaxFenced: current.maxFenced(), Nodes: make([]peer.FencingNode, 0, len(nodes))}
+	status := fencingapi.FencingStatus{Enabled: current.Enabled, MaxFenced: current.maxFenced(), Nodes: make([]fencingapi.FencingNode, 0, len(nodes))}
 	status.Fenced, status.Limit = fencedAndLimit(current, nodes)
 	if current.Enabled {
 		status.LeaseSeconds = int(current.leaseTime().Seconds())
 	}
 	for _, n := range nodes {
 		s := describeNode(n, current)
-		s.WitnessesChanging = s.State == peer.FencingArmed &&
+		s.WitnessesChanging = s.State == fencingapi.FencingArmed &&
 			(len(n.Lease.PreviousWitnesses) > 0 || !slices.Equal(n.Lease.Witnesses, pool.choose(n.node, n.Lease.Witnesses, n.Avoided, now)))
 		status.Nodes = append(status.Nodes, s)
 		if current.Enabled {
@@ -82,32 +82,32 @@ func (m *Manager) Warnings() []string {
 }
 
 // statePhrases complete a sentence whose subject is a node.
-var statePhrases = map[peer.FencingState]string{
-	peer.FencingOff:       "is not protected by fencing, which is disabled",
-	peer.FencingUnarmed:   "is not protected by fencing",
-	peer.FencingArmed:     "is protected by fencing",
-	peer.FencingBlocked:   "is not fenced",
-	peer.FencingUnproven:  "is not fenced",
-	peer.FencingRevoked:   "is being fenced",
-	peer.FencingFenced:    "is fenced",
-	peer.FencingReleasing: "still depends on its fencing lease",
-	peer.FencingSuspended: "needs no fencing lease",
+var statePhrases = map[fencingapi.FencingState]string{
+	fencingapi.FencingOff:       "is not protected by fencing, which is disabled",
+	fencingapi.FencingUnarmed:   "is not protected by fencing",
+	fencingapi.FencingArmed:     "is protected by fencing",
+	fencingapi.FencingBlocked:   "is not fenced",
+	fencingapi.FencingUnproven:  "is not fenced",
+	fencingapi.FencingRevoked:   "is being fenced",
+	fencingapi.FencingFenced:    "is fenced",
+	fencingapi.FencingReleasing: "still depends on its fencing lease",
+	fencingapi.FencingSuspended: "needs no fencing lease",
 }
 
-func needsAttention(n nodeLease, s peer.FencingNode) bool {
+func needsAttention(n nodeLease, s fencingapi.FencingNode) bool {
 	switch s.State {
-	case peer.FencingOff, peer.FencingSuspended:
+	case fencingapi.FencingOff, fencingapi.FencingSuspended:
 		return false
-	case peer.FencingUnarmed: // A node that is not Ready has a warning already.
+	case fencingapi.FencingUnarmed: // A node that is not Ready has a warning already.
 		return n.err != nil || s.Ready && time.Since(kubenode.ReadyCondition(n.node).LastTransitionTime.Time) > armingTime
-	case peer.FencingRevoked, peer.FencingFenced:
+	case fencingapi.FencingRevoked, fencingapi.FencingFenced:
 		return !machine.OffOnPurpose(n.node) || len(n.Pods) > 0
 	}
 	return s.Reason != ""
 }
 
-func describeNode(n nodeLease, current settings) peer.FencingNode {
-	s := peer.FencingNode{
+func describeNode(n nodeLease, current settings) fencingapi.FencingNode {
+	s := fencingapi.FencingNode{
 		Name: n.node.Name, Ready: kubenode.ReadyCondition(n.node).Status == corev1.ConditionTrue, Lease: n.Lease.ID, Witnesses: witnessNames(n.Lease.Witnesses),
 		Watchdog: n.Lease.Report.Watchdog, ExemptPods: len(n.Lease.Exempt), FencedAt: n.FencedAt, Proof: n.Proof,
 	}
@@ -116,32 +116,32 @@ func describeNode(n nodeLease, current settings) peer.FencingNode {
 	if n.Lease.IsArmed() {
 		s.LeaseSeconds = int(n.Lease.LeaseTime().Seconds())
 	}
-	s.LeaseTimeChanging = s.State == peer.FencingArmed && n.Lease.Report.FollowsLeaseTime && n.Lease.LeaseTime() != current.leaseTime()
+	s.LeaseTimeChanging = s.State == fencingapi.FencingArmed && n.Lease.Report.FollowsLeaseTime && n.Lease.LeaseTime() != current.leaseTime()
 	return s
 }
 
-func stateOf(n nodeLease, current settings) (state peer.FencingState, reason string) {
+func stateOf(n nodeLease, current settings) (state fencingapi.FencingState, reason string) {
 	switch {
 	case n.err != nil:
-		return peer.FencingUnarmed, n.err.Error()
+		return fencingapi.FencingUnarmed, n.err.Error()
 	case n.Lease.State == fencing.Fenced:
-		return peer.FencingFenced, fencedReason(n)
+		return fencingapi.FencingFenced, fencedReason(n)
 	case n.Lease.IsRevoked() && n.Obstacle != "":
 		return n.Obstacle, obstacleReason(n)
 	case n.Lease.IsRevoked():
-		return peer.FencingRevoked, "its lease is revoked, and the leader is waiting for it to expire"
+		return fencingapi.FencingRevoked, "its lease is revoked, and the leader is waiting for it to expire"
 	case !current.Enabled && !n.Lease.IsArmed():
-		return peer.FencingOff, ""
+		return fencingapi.FencingOff, ""
 	case autoscaling.Suspended(n.node) || machine.OffOnPurpose(n.node) && !n.Lease.IsArmed():
-		return peer.FencingSuspended, "its host was switched off on purpose"
+		return fencingapi.FencingSuspended, "its host was switched off on purpose"
 	case !current.Enabled:
-		return peer.FencingReleasing, "it has not confirmed that fencing is disabled; if the host is up, see `noded fencing status` there"
+		return fencingapi.FencingReleasing, "it has not confirmed that fencing is disabled; if the host is up, see `noded fencing status` there"
 	case !current.allowsRevoking(n.record):
-		return peer.FencingUnarmed, unarmedReason(n, current)
+		return fencingapi.FencingUnarmed, unarmedReason(n, current)
 	case n.Obstacle != "":
 		return n.Obstacle, obstacleReason(n)
 	}
-	return peer.FencingArmed, n.Lease.Report.Problem
+	return fencingapi.FencingArmed, n.Lease.Report.Problem
 }
 
 func fencedReason(n nodeLease) string {
@@ -160,7 +160,7 @@ func fencedReason(n nodeLease) string {
 }
 
 func obstacleReason(n nodeLease) string {
-	if n.Obstacle == peer.FencingBlocked {
+	if n.Obstacle == fencingapi.FencingBlocked {
 		return "it is silent, but the limit on fenced nodes is reached; bring a fenced host back, or raise the limit with `controld fencing enable --max-fenced`"
 	}
 	return fmt.Sprintf("it is silent, but too few of its witnesses (%s) answer to prove that its pods have stopped; bring them back, or power the host off and, unless its BMC confirms that, %s",

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -69,7 +70,7 @@ func TestJoinExplainsRefusals(t *testing.T) {
 		{name: "clock an hour behind the cluster", skew: time.Hour, handler: answer(200, ""), want: []string{"clock of this host says", "timedatectl"}, final: true},
 		{name: "clock an hour off by the Date header", handler: func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Date", time.Now().Add(-time.Hour).UTC().Format(http.TimeFormat))
-			json.NewEncoder(w).Encode(peer.JoinResponse{})
+			json.NewEncoder(w).Encode(membershipapi.JoinResponse{})
 		}, want: []string{"1h0m", "ahead of", "timedatectl"}, final: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -77,7 +78,7 @@ func TestJoinExplainsRefusals(t *testing.T) {
 			if c.damage != nil {
 				c.damage(&tok)
 			}
-			_, err := newJoinClient(tok, host).ask(context.Background(), peer.JoinRequest{})
+			_, err := newJoinClient(tok, host).ask(context.Background(), membershipapi.JoinRequest{})
 			if err == nil {
 				t.Fatal("no error")
 			}
@@ -103,14 +104,14 @@ func TestJoinSendsTheTokenAndTakesTheBundle(t *testing.T) {
 	}
 	var tok pki.Token
 	tok, host := cluster(t, 0, func(w http.ResponseWriter, r *http.Request) {
-		var q peer.JoinRequest
+		var q membershipapi.JoinRequest
 		if json.NewDecoder(r.Body).Decode(&q) != nil || q.Name != "b" || r.Header.Get("Authorization") != "Bearer "+tok.Bearer() {
 			w.WriteHeader(401)
 			return
 		}
-		json.NewEncoder(w).Encode(peer.JoinResponse{Bundle: b, Cluster: peer.DefaultCluster()})
+		json.NewEncoder(w).Encode(membershipapi.JoinResponse{Bundle: b, Cluster: peer.DefaultCluster()})
 	})
-	r, err := newJoinClient(tok, host).ask(context.Background(), peer.JoinRequest{Name: "b"})
+	r, err := newJoinClient(tok, host).ask(context.Background(), membershipapi.JoinRequest{Name: "b"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/dataplane/announce"
+	"github.com/tripod-cluster/tripod/features/networks/networksapi"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/features/security/kubeconfig"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -115,7 +116,7 @@ func (o InitOptions) ensureAddressPool(ctx context.Context) (created bool, err e
 	if len(o.LoadBalancerAddresses) == 0 {
 		return false, nil
 	}
-	return peer.NewAdmin(peer.AdminSocket).EnsureDefaultAddressPool(ctx, o.LoadBalancerAddresses)
+	return networksapi.NewClient(peer.NewAdmin(peer.AdminSocket)).EnsureDefaultAddressPool(ctx, o.LoadBalancerAddresses)
 }
 
 // cluster is what is asked for, made whole for a first peer at addr.

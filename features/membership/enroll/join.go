@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/preflight"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -149,8 +150,8 @@ func parsePeerToken(line string) (tok pki.Token, host string, err error) {
 	return tok, host, err
 }
 
-func joinRequest(c peer.Config, id peer.Identity) peer.JoinRequest {
-	return peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: c.PeerPort, APIPort: c.APIPort, EtcdPort: c.EtcdPort}
+func joinRequest(c peer.Config, id peer.Identity) membershipapi.JoinRequest {
+	return membershipapi.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: c.PeerPort, APIPort: c.APIPort, EtcdPort: c.EtcdPort}
 }
 
 // joinEncryption gives a host without keys of encryption at rest those of the cluster: it
@@ -179,21 +180,21 @@ type joinClient struct {
 
 func newJoinClient(tok pki.Token, host string) *joinClient {
 	return &joinClient{
-		tok: tok, host: host, url: "https://" + host + peer.JoinPath,
+		tok: tok, host: host, url: "https://" + host + membershipapi.JoinPath,
 		http: http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{TLSClientConfig: pki.PinnedTLS(tok.CAHash, nil), ForceAttemptHTTP2: true}},
 	}
 }
 
-func (j *joinClient) ask(ctx context.Context, r peer.JoinRequest) (*peer.JoinResponse, error) {
+func (j *joinClient) ask(ctx context.Context, r membershipapi.JoinRequest) (*membershipapi.JoinResponse, error) {
 	return j.post(ctx, r, false)
 }
 
 // dryRun asks whether the cluster would accept the request. It does not use up a single-use token.
-func (j *joinClient) dryRun(ctx context.Context, r peer.JoinRequest) (*peer.JoinResponse, error) {
+func (j *joinClient) dryRun(ctx context.Context, r membershipapi.JoinRequest) (*membershipapi.JoinResponse, error) {
 	return j.post(ctx, r, true)
 }
 
-func (j *joinClient) post(ctx context.Context, r peer.JoinRequest, dryRun bool) (*peer.JoinResponse, error) {
+func (j *joinClient) post(ctx context.Context, r membershipapi.JoinRequest, dryRun bool) (*membershipapi.JoinResponse, error) {
 	b, err := json.Marshal(r)
 	if err != nil {
 		return nil, fmt.Errorf("encode request: %w", err)
@@ -224,7 +225,7 @@ func (j *joinClient) post(ctx context.Context, r peer.JoinRequest, dryRun bool) 
 	case http.StatusConflict, http.StatusBadRequest:
 		return nil, refusedError{peer.DecodeAnswer(resp, nil)}
 	}
-	out := &peer.JoinResponse{}
+	out := &membershipapi.JoinResponse{}
 	if err := peer.DecodeAnswer(resp, out); err != nil {
 		return nil, fmt.Errorf("%s: %w", j.host, err)
 	}

@@ -7,13 +7,14 @@ import (
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 )
 
 // joinPlan is a join that the cluster has accepted, but that has changed nothing yet.
 type joinPlan struct {
 	id       peer.Identity
 	client   *joinClient
-	response *peer.JoinResponse
+	response *membershipapi.JoinResponse
 }
 
 // plan asks the cluster whether it would admit this host, and checks the host against the answer. id is the identity of an

@@ -10,13 +10,14 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 )
 
 func TestJoin_ChecksTheSettingsForTheClustersVersion(t *testing.T) {
 	const emulated = kubeversion.Built - 1
 	token, host := cluster(t, 0, func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(peer.JoinResponse{Cluster: peer.DefaultCluster(), KubernetesMinor: emulated})
+		_ = json.NewEncoder(w).Encode(membershipapi.JoinResponse{Cluster: peer.DefaultCluster(), KubernetesMinor: emulated})
 	})
 	o := JoinOptions{Config: peer.Config{StateDir: t.TempDir()}, Line: token.Word() + "@" + host}
 	o.CheckSettings = func(_ peer.Config, minor kubeversion.Minor) error {

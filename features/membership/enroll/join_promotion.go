@@ -5,16 +5,16 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 )
 
 // pollPromotion returns a function that asks whether the joining peer votes. After a failure it turns to the next of
 // peerURLs, so that a join survives the loss of the token's peer.
-func pollPromotion(tokenPeer *joinClient, peerURLs []string, request peer.JoinRequest) func(context.Context) (bool, string, error) {
+func pollPromotion(tokenPeer *joinClient, peerURLs []string, request membershipapi.JoinRequest) func(context.Context) (bool, string, error) {
 	clients := []*joinClient{tokenPeer}
 	for _, url := range peerURLs {
 		other := *tokenPeer
-		if other.host, other.url = strings.TrimPrefix(url, "https://"), url+peer.JoinPath; other.url != tokenPeer.url {
+		if other.host, other.url = strings.TrimPrefix(url, "https://"), url+membershipapi.JoinPath; other.url != tokenPeer.url {
 			clients = append(clients, &other)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 )
 
 func TestPollPromotion_TurnsToOtherPeers(t *testing.T) {
@@ -19,13 +19,13 @@ func TestPollPromotion_TurnsToOtherPeers(t *testing.T) {
 		return server.URL
 	}
 	peers := []string{serve(http.StatusServiceUnavailable), serve(http.StatusUnauthorized), serve(http.StatusOK)}
-	poll := pollPromotion(&joinClient{url: peers[0] + peer.JoinPath}, peers, peer.JoinRequest{})
+	poll := pollPromotion(&joinClient{url: peers[0] + membershipapi.JoinPath}, peers, membershipapi.JoinRequest{})
 	for i, want := range []bool{false, false, true} {
 		if got, reason, err := poll(t.Context()); got != want || err != nil {
 			t.Fatalf("request %d: got %t, %q, %v, want %t", i, got, reason, err, want)
 		}
 	}
-	if _, _, err := pollPromotion(&joinClient{url: peers[1] + peer.JoinPath}, peers, peer.JoinRequest{})(t.Context()); err == nil {
+	if _, _, err := pollPromotion(&joinClient{url: peers[1] + membershipapi.JoinPath}, peers, membershipapi.JoinRequest{})(t.Context()); err == nil {
 		t.Error("got no error, want the refusal of the token's peer")
 	}
 }

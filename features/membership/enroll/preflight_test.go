@@ -13,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 )
 
 func TestPreflight_AddressesAndNetworks(t *testing.T) {
@@ -71,7 +72,7 @@ func TestPreflight_AddressesAndNetworks(t *testing.T) {
 
 func TestCheckJoin_AcceptsSecondAddressInsideServiceCIDR(t *testing.T) {
 	token, host := cluster(t, 0, func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(peer.JoinResponse{Cluster: peer.DefaultCluster()})
+		_ = json.NewEncoder(w).Encode(membershipapi.JoinResponse{Cluster: peer.DefaultCluster()})
 	})
 	enterIsolatedNamespaces(t)
 	lo, err := netlink.LinkByName("lo")

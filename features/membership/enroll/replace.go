@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -15,7 +16,7 @@ import (
 // Members is what Replace asks of a peer; peer.Admin is one.
 type Members interface {
 	Status(ctx context.Context) (peer.Status, error)
-	Token(ctx context.Context, r peer.TokenRequest) (peer.TokenResponse, error)
+	Token(ctx context.Context, r membershipapi.TokenRequest) (membershipapi.TokenResponse, error)
 	RemovePeer(ctx context.Context, nameOrID string) error
 }
 
@@ -48,7 +49,7 @@ func Replace(ctx context.Context, a Members, old, with string, out io.Writer) er
 			said = step.waits
 			fmt.Fprintf(out, "waiting until %s\n", said)
 			if step.join {
-				t, err := a.Token(ctx, peer.TokenRequest{Role: pki.RolePeer})
+				t, err := a.Token(ctx, membershipapi.TokenRequest{Role: pki.RolePeer})
 				if err != nil {
 					return err
 				}

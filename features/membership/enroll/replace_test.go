@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 )
 
 func voter(name string) peer.PeerStatus {
@@ -57,12 +58,12 @@ func (s *staged) Status(context.Context) (peer.Status, error) {
 	return peer.Status{Peers: p}, nil
 }
 
-func (s *staged) Token(_ context.Context, r peer.TokenRequest) (peer.TokenResponse, error) {
+func (s *staged) Token(_ context.Context, r membershipapi.TokenRequest) (membershipapi.TokenResponse, error) {
 	s.tokens++
 	if !r.SkipApt {
-		return peer.TokenResponse{Word: "WORD", Host: "h", Apt: "APT SETUP"}, nil
+		return membershipapi.TokenResponse{Word: "WORD", Host: "h", Apt: "APT SETUP"}, nil
 	}
-	return peer.TokenResponse{Word: "WORD", Host: "h"}, nil
+	return membershipapi.TokenResponse{Word: "WORD", Host: "h"}, nil
 }
 
 func (s *staged) RemovePeer(_ context.Context, id string) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -38,7 +39,7 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
 		return
 	}
-	resp := peer.JoinResponse{Cluster: m.Identity.Cluster, Security: settings, KubernetesMinor: version.Minor}
+	resp := membershipapi.JoinResponse{Cluster: m.Identity.Cluster, Security: settings, KubernetesMinor: version.Minor}
 	for _, member := range m.Raft.Members() {
 		resp.Peers = append(resp.Peers, member.APIURLs...)
 	}
@@ -66,7 +67,7 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 func isDryRun(r *http.Request) bool { return r.Header.Get(peer.JoinDryRunHeader) == "true" }
 
 // acceptJoin reads and checks a request, and only then uses up its token. With an error it returns the HTTP status.
-func (m *Manager) acceptJoin(r *http.Request, hardened bool) (q peer.JoinRequest, code int, err error) {
+func (m *Manager) acceptJoin(r *http.Request, hardened bool) (q membershipapi.JoinRequest, code int, err error) {
 	var tokenID string
 	if hardened {
 		if tokenID, code, err = authorizeHardenedJoin(r); err != nil {
@@ -92,7 +93,7 @@ func (m *Manager) acceptJoin(r *http.Request, hardened bool) (q peer.JoinRequest
 }
 
 // checkJoin rejects a request that cannot succeed on a retry, and returns the HTTP status for it.
-func (m *Manager) checkJoin(q peer.JoinRequest) (int, error) {
+func (m *Manager) checkJoin(q membershipapi.JoinRequest) (int, error) {
 	if m.Identity.Alone {
 		return http.StatusForbidden, peer.ErrDrill
 	}
@@ -119,7 +120,7 @@ func (m *Manager) checkJoin(q peer.JoinRequest) (int, error) {
 
 // admitPeer makes the host a non-voter, and a voter as soon as it has caught up. The
 // joining host repeats its request until admit returns true.
-func (m *Manager) admitPeer(ctx context.Context, q peer.JoinRequest) (voter bool, err error) {
+func (m *Manager) admitPeer(ctx context.Context, q membershipapi.JoinRequest) (voter bool, err error) {
 	for _, member := range m.Raft.Members() {
 		if member.ID.String() == q.ID {
 			if member.Voter {

@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -49,7 +50,7 @@ type Manager struct {
 	Log            *slog.Logger
 }
 
-func (m *Manager) addNonvoter(ctx context.Context, q peer.JoinRequest) error {
+func (m *Manager) addNonvoter(ctx context.Context, q membershipapi.JoinRequest) error {
 	id, err := raftfsm.ParsePeerID(q.ID)
 	if err != nil {
 		return err
@@ -112,13 +113,13 @@ func (m *Manager) Feature(tokens *TokenIssuer) feature.Feature {
 	return feature.Feature{
 		Routes: append(tokens.PublicRoutes(),
 			hostapi.HandleRaw(JoinRoute, m.ServeJoin),
-			hostapi.Handle(peer.TokensRoute, hostapi.NoRequest(tokens.List)),
-			hostapi.Handle(peer.CreateTokenRoute, tokens.Create),
-			hostapi.Handle(peer.RegisterTokenRoute, tokens.Register),
-			hostapi.Handle(peer.DeleteTokenRoute, hostapi.NoResponse(func(ctx context.Context, q peer.DeleteTokenRequest) error {
+			hostapi.Handle(membershipapi.TokensRoute, hostapi.NoRequest(tokens.List)),
+			hostapi.Handle(membershipapi.CreateTokenRoute, tokens.Create),
+			hostapi.Handle(membershipapi.RegisterTokenRoute, tokens.Register),
+			hostapi.Handle(membershipapi.DeleteTokenRoute, hostapi.NoResponse(func(ctx context.Context, q membershipapi.DeleteTokenRequest) error {
 				return tokens.Delete(ctx, q.ID)
 			})),
-			hostapi.Handle(peer.RemovePeerRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RemovePeerRequest) error {
+			hostapi.Handle(membershipapi.RemovePeerRoute, hostapi.NoResponse(func(ctx context.Context, q membershipapi.RemovePeerRequest) error {
 				return m.Remove(ctx, q.Peer)
 			})),
 			hostapi.Handle(peer.StepDownRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {

@@ -26,6 +26,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/security/secretstoretest"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -100,9 +101,9 @@ type joinAttempt struct {
 }
 
 func (s joinServer) join(token pki.Token, a joinAttempt) *httptest.ResponseRecorder {
-	body, err := json.Marshal(peer.JoinRequest{ID: "2", Name: cmp.Or(a.name, "b"), Address: "192.0.2.2", PeerPort: 2380, Ready: a.ready})
+	body, err := json.Marshal(membershipapi.JoinRequest{ID: "2", Name: cmp.Or(a.name, "b"), Address: "192.0.2.2", PeerPort: 2380, Ready: a.ready})
 	s.must(err)
-	r, w := httptest.NewRequest(http.MethodPost, peer.JoinPath, bytes.NewReader(body)), httptest.NewRecorder()
+	r, w := httptest.NewRequest(http.MethodPost, membershipapi.JoinPath, bytes.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Authorization", "Bearer "+token.Bearer())
 	if !a.earlierRelease {
 		r.Header.Set(peer.JoinVersionHeader, fmt.Sprint(peer.JoinVersion))

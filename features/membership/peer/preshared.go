@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -21,7 +21,7 @@ import (
 const presharedTokensPrefix = "/tripod/preshared-tokens/"
 
 // Register makes a pre-shared token valid, unless it was registered before. The local store must be current.
-func (i *TokenIssuer) Register(ctx context.Context, request peer.PresharedTokenRequest) (changed bool, err error) {
+func (i *TokenIssuer) Register(ctx context.Context, request membershipapi.PresharedTokenRequest) (changed bool, err error) {
 	token, err := jointoken.ParsePreshared(request.Token)
 	if err != nil {
 		return false, err
@@ -30,7 +30,7 @@ func (i *TokenIssuer) Register(ctx context.Context, request peer.PresharedTokenR
 	if record, err := i.Records.Get(key, nil); err != nil || record.Revision != 0 {
 		return false, err
 	}
-	if err := peer.CheckTokenTTL(request.TTL); err != nil {
+	if err := membershipapi.CheckTokenTTL(request.TTL); err != nil {
 		return false, err
 	}
 	client, err := i.auditedClient()

@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // JoinRoute is where a host with a peer token joins the control plane.
-var JoinRoute = hostapi.Define[peer.JoinRequest, peer.JoinResponse](hostapi.Spec{Method: "POST", Path: peer.JoinPath, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
+var JoinRoute = hostapi.Define[membershipapi.JoinRequest, membershipapi.JoinResponse](hostapi.Spec{Method: "POST", Path: membershipapi.JoinPath, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
 // A new host uses these routes before it can verify the cluster, and therefore without credentials. The script contains
 // no secret.

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -46,12 +47,12 @@ type TokenIssuer struct {
 // Create makes a join token: a bootstrap token Secret that expires, in the
 // form of https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/.
 // In a hardened cluster, a peer token is a peerToken instead.
-func (i *TokenIssuer) Create(ctx context.Context, q peer.TokenRequest) (peer.TokenResponse, error) {
-	var out peer.TokenResponse
+func (i *TokenIssuer) Create(ctx context.Context, q membershipapi.TokenRequest) (membershipapi.TokenResponse, error) {
+	var out membershipapi.TokenResponse
 	if q.TTL == 0 {
 		q.TTL = defaultTokenTTL
 	}
-	if err := peer.CheckTokenTTL(q.TTL); err != nil {
+	if err := membershipapi.CheckTokenTTL(q.TTL); err != nil {
 		return out, err
 	}
 	client, err := i.auditedClient()
@@ -66,8 +67,8 @@ func (i *TokenIssuer) Create(ctx context.Context, q peer.TokenRequest) (peer.Tok
 }
 
 // issueToken stores a token, and with withApt also returns the command that sets up apt on a new host.
-func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interface, q peer.TokenRequest, withApt bool) (peer.TokenResponse, error) {
-	var out peer.TokenResponse
+func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interface, q membershipapi.TokenRequest, withApt bool) (membershipapi.TokenResponse, error) {
+	var out membershipapi.TokenResponse
 	ca, err := i.PKI.Authority()
 	if err != nil {
 		return out, err
@@ -92,8 +93,8 @@ func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interfac
 	default:
 		// Use a separate node token. The command ends up in the shell history of workers, and a peer token gives access
 		// to the CA keys.
-		var node peer.TokenResponse
-		node, err = i.issueToken(ctx, client, peer.TokenRequest{Role: pki.RoleNode, TTL: q.TTL}, true)
+		var node membershipapi.TokenResponse
+		node, err = i.issueToken(ctx, client, membershipapi.TokenRequest{Role: pki.RoleNode, TTL: q.TTL}, true)
 		out.Apt = node.Apt
 	}
 	return out, err

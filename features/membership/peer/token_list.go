@@ -11,14 +11,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
 // List returns the join tokens that are neither expired nor revoked, sorted by ID.
-func (i *TokenIssuer) List(ctx context.Context) ([]peer.TokenInfo, error) {
+func (i *TokenIssuer) List(ctx context.Context) ([]membershipapi.TokenInfo, error) {
 	client, err := i.auditedClient()
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (i *TokenIssuer) List(ctx context.Context) ([]peer.TokenInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	tokens, now := []peer.TokenInfo{}, time.Now()
+	tokens, now := []membershipapi.TokenInfo{}, time.Now()
 	for n := range secrets.Items {
 		secret := &secrets.Items[n]
 		id := strings.TrimPrefix(secret.Name, tokenSecretPrefix)
@@ -41,7 +41,7 @@ func (i *TokenIssuer) List(ctx context.Context) ([]peer.TokenInfo, error) {
 			return nil, err
 		}
 		if record.validAt(now, secret) {
-			tokens = append(tokens, peer.TokenInfo{ID: id, Role: pki.RolePeer, Expires: record.Expires, SingleUse: record.SingleUse, Used: record.UsedBy != ""})
+			tokens = append(tokens, membershipapi.TokenInfo{ID: id, Role: pki.RolePeer, Expires: record.Expires, SingleUse: record.SingleUse, Used: record.UsedBy != ""})
 		} else if info, valid := describeTokenSecret(secret, settings.Hardened(), now); valid {
 			tokens = append(tokens, info)
 		}
@@ -55,7 +55,7 @@ func (i *TokenIssuer) Delete(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(tokens, func(t peer.TokenInfo) bool { return t.ID == id }) {
+	if !slices.ContainsFunc(tokens, func(t membershipapi.TokenInfo) bool { return t.ID == id }) {
 		// The message omits the argument, which may be a whole token.
 		return errors.New("no valid join token has this ID: `controld token list` shows the IDs")
 	}
@@ -67,8 +67,8 @@ func (i *TokenIssuer) Delete(ctx context.Context, id string) error {
 }
 
 // describeTokenSecret describes an ordinary bootstrap token. In a hardened cluster, such a token can only join nodes.
-func describeTokenSecret(secret *corev1.Secret, hardened bool, now time.Time) (info peer.TokenInfo, valid bool) {
-	info = peer.TokenInfo{ID: string(secret.Data["token-id"]), Role: pki.RoleNode}
+func describeTokenSecret(secret *corev1.Secret, hardened bool, now time.Time) (info membershipapi.TokenInfo, valid bool) {
+	info = membershipapi.TokenInfo{ID: string(secret.Data["token-id"]), Role: pki.RoleNode}
 	if !hardened && slices.Contains(strings.Split(string(secret.Data["auth-extra-groups"]), ","), apiserver.GroupPeerBootstrappers) {
 		info.Role = pki.RolePeer
 	}

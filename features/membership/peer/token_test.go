@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/security/secretstoretest"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -29,7 +30,7 @@ func TestAptSetupCommand_OmitsPeerToken(t *testing.T) {
 	}
 	for _, role := range []pki.Role{pki.RolePeer, pki.RoleNode} {
 		client := fake.NewClientset()
-		got, err := issuer.issueToken(t.Context(), client, peer.TokenRequest{Role: role, TTL: time.Hour}, true)
+		got, err := issuer.issueToken(t.Context(), client, membershipapi.TokenRequest{Role: role, TTL: time.Hour}, true)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/security/secretstoretest"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -27,7 +28,7 @@ func TestIssueToken_SecretLimitsLifetimeAndGroups(t *testing.T) {
 	for role, wantGroups := range map[pki.Role]string{pki.RolePeer: apiserver.GroupPeerBootstrappers, pki.RoleNode: ""} {
 		client := fake.NewClientset()
 		earliest := time.Now().Add(ttl).Truncate(time.Second)
-		issued, err := issuer.issueToken(t.Context(), client, peer.TokenRequest{Role: role, TTL: ttl}, false)
+		issued, err := issuer.issueToken(t.Context(), client, membershipapi.TokenRequest{Role: role, TTL: ttl}, false)
 		if err != nil {
 			t.Fatal(err)
 		}

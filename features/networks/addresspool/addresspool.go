@@ -15,9 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/features/networks/networksapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -92,5 +92,5 @@ func Feature(api feature.API) feature.Feature {
 		}
 		return EnsureDefault(ctx, client, addresses)
 	}
-	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(peer.DefaultAddressPoolRoute, ensure)}}
+	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(networksapi.DefaultAddressPoolRoute, ensure)}}
 }

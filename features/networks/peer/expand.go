@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/api/networks"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 // expandPods writes larger pod networks to the sealed document. It is idempotent.
@@ -41,7 +41,7 @@ func (m *Manager) validateExpansion(ctx context.Context, current, expanded netwo
 }
 
 // checkHostsCanExpand returns an error if a host would not follow the change. An older leader would even undo it.
-func checkHostsCanExpand(peers []peerState, nodes []peer.Certificates, current networks.Networks) error {
+func checkHostsCanExpand(peers []peerState, nodes []securityapi.Certificates, current networks.Networks) error {
 	var behind []string
 	for _, s := range peers {
 		if !s.reachable || !s.canExpand {

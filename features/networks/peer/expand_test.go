@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/networks"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -28,17 +28,17 @@ func TestCheckHostsCanExpand_NamesTheHost(t *testing.T) {
 	current := networks.Default(networks.IPv4, networks.IPv6)
 	for _, c := range []struct {
 		want   string
-		change func(*peerState, *peer.Certificates)
+		change func(*peerState, *securityapi.Certificates)
 	}{
-		{"<nil>", func(*peerState, *peer.Certificates) {}},
-		{"network: peer a:", func(p *peerState, _ *peer.Certificates) { p.reachable = false }},
-		{"network: peer a:", func(p *peerState, _ *peer.Certificates) { p.canExpand = false }},
-		{"network: node b:", func(_ *peerState, n *peer.Certificates) { n.Certificates = nil }},
-		{"peer a does not serve", func(p *peerState, _ *peer.Certificates) { p.networks = networks.Default(networks.IPv4) }},
+		{"<nil>", func(*peerState, *securityapi.Certificates) {}},
+		{"network: peer a:", func(p *peerState, _ *securityapi.Certificates) { p.reachable = false }},
+		{"network: peer a:", func(p *peerState, _ *securityapi.Certificates) { p.canExpand = false }},
+		{"network: node b:", func(_ *peerState, n *securityapi.Certificates) { n.Certificates = nil }},
+		{"peer a does not serve", func(p *peerState, _ *securityapi.Certificates) { p.networks = networks.Default(networks.IPv4) }},
 	} {
-		p, n := peerState{name: "a", reachable: true, canExpand: true, networks: current}, peer.Certificates{Name: "b", Certificates: []pki.Certificate{}}
+		p, n := peerState{name: "a", reachable: true, canExpand: true, networks: current}, securityapi.Certificates{Name: "b", Certificates: []pki.Certificate{}}
 		c.change(&p, &n)
-		if got := fmt.Sprint(checkHostsCanExpand([]peerState{p}, []peer.Certificates{n}, current)); !strings.Contains(got, c.want) {
+		if got := fmt.Sprint(checkHostsCanExpand([]peerState{p}, []securityapi.Certificates{n}, current)); !strings.Contains(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}

@@ -21,7 +21,9 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/networks/networksapi"
 	"github.com/tripod-cluster/tripod/features/security/authorities"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -44,7 +46,7 @@ type Manager struct {
 	// Rotator gives access to the sealed document, which holds the CIDRs, and to the peers' reports.
 	Rotator          *authorities.CARotator
 	Client           func() (kubernetes.Interface, error)
-	NodeCertificates func(context.Context) ([]peer.Certificates, error)
+	NodeCertificates func(context.Context) ([]securityapi.Certificates, error)
 	Log              *slog.Logger
 }
 
@@ -52,9 +54,9 @@ type Manager struct {
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
 		hostapi.Handle(peerapi.NetworksRoute, hostapi.NoRequest(m.currentNetworks)),
-		hostapi.Handle(peer.NetworksRoute, hostapi.NoRequest(m.networksStatus)),
-		hostapi.Handle(peer.AddFamilyRoute, hostapi.NoResponse(m.addIPFamily)),
-		hostapi.Handle(peer.ExpandPodNetworkRoute, hostapi.NoResponse(func(ctx context.Context, q peer.ExpandRequest) error {
+		hostapi.Handle(networksapi.NetworksRoute, hostapi.NoRequest(m.networksStatus)),
+		hostapi.Handle(networksapi.AddFamilyRoute, hostapi.NoResponse(m.addIPFamily)),
+		hostapi.Handle(networksapi.ExpandPodNetworkRoute, hostapi.NoResponse(func(ctx context.Context, q networksapi.ExpandRequest) error {
 			return m.expandPods(ctx, q.Pods)
 		})),
 	}
@@ -159,7 +161,7 @@ func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 	}
 }
 
-func (m *Manager) networksStatus(ctx context.Context) (s peer.NetworksStatus, err error) {
+func (m *Manager) networksStatus(ctx context.Context) (s networksapi.NetworksStatus, err error) {
 	if s.Networks, err = m.currentNetworks(ctx); err != nil {
 		return s, err
 	}
@@ -182,7 +184,7 @@ func (m *Manager) networksStatus(ctx context.Context) (s peer.NetworksStatus, er
 	}
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
-		entry := peer.NodeNetworks{Name: node.Name, Blocks: node.Spec.PodCIDRs}
+		entry := networksapi.NodeNetworks{Name: node.Name, Blocks: node.Spec.PodCIDRs}
 		for _, a := range node.Status.Addresses {
 			if a.Type == corev1.NodeInternalIP {
 				entry.Addresses = append(entry.Addresses, a.Address)
@@ -196,7 +198,7 @@ func (m *Manager) networksStatus(ctx context.Context) (s peer.NetworksStatus, er
 }
 
 // addIPFamily adds a second IP family to the sealed document. It is idempotent.
-func (m *Manager) addIPFamily(ctx context.Context, q peer.FamilyRequest) error {
+func (m *Manager) addIPFamily(ctx context.Context, q networksapi.FamilyRequest) error {
 	grow := func(current networks.Networks) (networks.Networks, error) {
 		return current.AddFamily(q.Family, q.Ranges)
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 )
 
 // cancelSuffix follows the ID of a move in the ID of its cancellation, which is a move in the opposite direction. The link
@@ -36,18 +36,18 @@ func (m move) cancellation(peers []peerView) move {
 }
 
 // cancel needs no quorum, and may be repeated.
-func (s *Service) cancel(ctx context.Context) (peer.ReaddressStatus, error) {
+func (s *Service) cancel(ctx context.Context) (readdressapi.ReaddressStatus, error) {
 	peers := s.exchange(ctx, s.State.get().History.last().reverseMapping())
 	record, _, err := readProgress(s.Records)
 	if err != nil {
-		return peer.ReaddressStatus{}, err
+		return readdressapi.ReaddressStatus{}, err
 	}
 	before := s.State.get().History
 	next, err := before.cancelled(peers, record)
 	if err != nil {
-		return peer.ReaddressStatus{}, err
+		return readdressapi.ReaddressStatus{}, err
 	}
-	status := peer.ReaddressStatus{Phase: peer.ReaddressNone, Cancelled: true}
+	status := readdressapi.ReaddressStatus{Phase: readdressapi.ReaddressNone, Cancelled: true}
 	if len(next.Moves) >= len(before.Moves) {
 		s.fillInNames(ctx, peers)
 		status = statusOf(next.last(), peers, record)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 )
 
 const cephSteps = "move Ceph's daemons: correct the addresses in /etc/ceph/ceph.conf, and restart the OSDs. For one monitor, repeat `controld storage enable`. " +
@@ -13,11 +13,11 @@ const cephSteps = "move Ceph's daemons: correct the addresses in /etc/ceph/ceph.
 
 // checkCeph refuses a planned move that would leave Ceph's daemons without their addresses. Once a peer's host has moved,
 // it only adds a note, because `controld storage connect` needs the quorum that the move restores.
-func (s *Service) checkCeph(ctx context.Context, status *peer.ReaddressStatus, peers []peerView) error {
+func (s *Service) checkCeph(ctx context.Context, status *readdressapi.ReaddressStatus, peers []peerView) error {
 	if s.CheckCeph == nil {
 		return nil
 	}
-	err := s.CheckCeph(ctx, slices.DeleteFunc(slices.Clone(status.Changes), func(c peer.AddressChange) bool {
+	err := s.CheckCeph(ctx, slices.DeleteFunc(slices.Clone(status.Changes), func(c readdressapi.AddressChange) bool {
 		return c.From == c.To || c.Kind != kindPeer && c.Kind != kindNode
 	}))
 	switch {

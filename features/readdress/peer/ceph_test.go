@@ -8,22 +8,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestSubmit_CephRefusesOnlyAPlannedMove(t *testing.T) {
 	s := newSite(t)
 	inUse := errors.New("the address is in use")
-	submit := func() (peer.ReaddressStatus, error) {
+	submit := func() (readdressapi.ReaddressStatus, error) {
 		service := s.peers[0].service()
-		service.CheckCeph = func(_ context.Context, hosts []peer.AddressChange) error {
+		service.CheckCeph = func(_ context.Context, hosts []readdressapi.AddressChange) error {
 			if len(hosts) != len(s.peers) {
 				t.Errorf("got the changes %+v, want only those of the peers", hosts)
 			}
 			return inUse
 		}
-		return service.submit(t.Context(), peer.ReaddressRequest{Mapping: []string{siteMapping}})
+		return service.submit(t.Context(), readdressapi.ReaddressRequest{Mapping: []string{siteMapping}})
 	}
 	_, err := submit()
 	expectError(t, err, "ceph-operations.md")

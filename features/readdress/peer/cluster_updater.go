@@ -18,9 +18,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/dynamic"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -51,8 +51,8 @@ type progress struct {
 
 type nodeProgress struct {
 	transition
-	State   peer.AddressState `json:"state"`
-	Problem string            `json:"problem,omitempty"`
+	State   readdressapi.AddressState `json:"state"`
+	Problem string                    `json:"problem,omitempty"`
 }
 
 func readProgress(store records.Store) (p progress, version records.Version, err error) {
@@ -195,11 +195,11 @@ func (u *ClusterUpdater) updateNodes(ctx context.Context, nodes []hostclient.Hos
 	for _, r := range results {
 		node := pending[r.Host.Name]
 		node.State, node.Problem = nodeState(node.transition, r.Host.Address, r.Value, r.Err), ""
-		if problem := nodeProblem(r.Err); problem != "" && node.State != peer.AddressDone && problems < maxNodeProblems {
+		if problem := nodeProblem(r.Err); problem != "" && node.State != readdressapi.AddressDone && problems < maxNodeProblems {
 			node.Problem = problem
 			problems++
 		}
-		if node.State != peer.AddressDone {
+		if node.State != readdressapi.AddressDone {
 			remaining[r.Host.Name] = node
 		}
 	}
@@ -221,19 +221,19 @@ func nodeProblem(err error) string {
 }
 
 // nodeState interprets a node's response. registered is the address in its Node object.
-func nodeState(t transition, registered string, reply addressmap.NodeReply, err error) peer.AddressState {
+func nodeState(t transition, registered string, reply addressmap.NodeReply, err error) readdressapi.AddressState {
 	arrived := !t.changes() || registered != t.From
 	switch {
 	case errors.Is(err, hostapi.ErrUnreachable):
-		return peer.AddressUnreachable
+		return readdressapi.AddressUnreachable
 	case errors.Is(err, hostapi.ErrUnsupported) && arrived: // It learns the peers' addresses from the API.
-		return peer.AddressDone
+		return readdressapi.AddressDone
 	case err != nil || reply.Restarting || reply.Address != registered:
-		return peer.AddressUpdating
+		return readdressapi.AddressUpdating
 	case !arrived:
-		return peer.AddressPending
+		return readdressapi.AddressPending
 	}
-	return peer.AddressDone
+	return readdressapi.AddressDone
 }
 
 // apiServers returns the peers' API addresses after the moves, which the Raft configuration may not have yet.

@@ -7,9 +7,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
 )
@@ -33,16 +33,16 @@ func TestNodeState_DoneOnlyWhenRegistered(t *testing.T) {
 		registered string
 		reply      addressmap.NodeReply
 		err        error
-		want       peer.AddressState
+		want       readdressapi.AddressState
 	}{
-		{"old", addressmap.NodeReply{}, hostapi.ErrUnreachable, peer.AddressUnreachable},
-		{"old", addressmap.NodeReply{Address: "old"}, nil, peer.AddressPending},
-		{"old", addressmap.NodeReply{Address: "old", Restarting: true}, nil, peer.AddressUpdating},
-		{"old", addressmap.NodeReply{Address: "new"}, nil, peer.AddressUpdating},
-		{"new", addressmap.NodeReply{}, errors.New("disk full"), peer.AddressUpdating},
-		{"new", addressmap.NodeReply{Address: "new"}, nil, peer.AddressDone},
-		{"old", addressmap.NodeReply{}, hostapi.ErrUnsupported, peer.AddressUpdating},
-		{"new", addressmap.NodeReply{}, hostapi.ErrUnsupported, peer.AddressDone},
+		{"old", addressmap.NodeReply{}, hostapi.ErrUnreachable, readdressapi.AddressUnreachable},
+		{"old", addressmap.NodeReply{Address: "old"}, nil, readdressapi.AddressPending},
+		{"old", addressmap.NodeReply{Address: "old", Restarting: true}, nil, readdressapi.AddressUpdating},
+		{"old", addressmap.NodeReply{Address: "new"}, nil, readdressapi.AddressUpdating},
+		{"new", addressmap.NodeReply{}, errors.New("disk full"), readdressapi.AddressUpdating},
+		{"new", addressmap.NodeReply{Address: "new"}, nil, readdressapi.AddressDone},
+		{"old", addressmap.NodeReply{}, hostapi.ErrUnsupported, readdressapi.AddressUpdating},
+		{"new", addressmap.NodeReply{}, hostapi.ErrUnsupported, readdressapi.AddressDone},
 	} {
 		if got := nodeState(transition{From: "old", To: "new"}, test.registered, test.reply, test.err); got != test.want {
 			t.Errorf("got %s, want %+v", got, test)

@@ -11,12 +11,13 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 )
 
 // Feature serves `controld readdress`, and applies address changes to this peer and to the cluster. nextStart returns the
 // error with which the next start would fail. answersAt is passed to WatchReplacement, and checkCeph to the Service.
 func (s *State) Feature(p *feature.Peer, nextStart func() error, answersAt func(context.Context, string) bool,
-	checkCeph func(context.Context, []peer.AddressChange) error,
+	checkCeph func(context.Context, []readdressapi.AddressChange) error,
 ) feature.Feature {
 	client := func() (dynamic.Interface, error) { return clientWithQuorum(p) }
 	service := &Service{

@@ -15,9 +15,9 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 )
 
 const listPageSize = 200
@@ -105,14 +105,14 @@ func (t *poolTranslator) translate(resource schema.GroupVersionResource, from st
 
 // updateObjects translates the addresses of AddressPools and LoadBalancer Services, and returns the changes. It continues
 // after a failed update, and returns the first error.
-func updateObjects(ctx context.Context, client dynamic.Interface, mapping addressmap.Mapping, dryRun bool) (changes []peer.AddressChange, firstErr error) {
+func updateObjects(ctx context.Context, client dynamic.Interface, mapping addressmap.Mapping, dryRun bool) (changes []readdressapi.AddressChange, firstErr error) {
 	translator := poolTranslator{mapping: mapping}
 	for _, step := range objectEdits {
 		err := eachObject(ctx, client, step.resource, func(object *unstructured.Unstructured) {
 			name, edited := cache.MetaObjectToName(object).String(), false
 			step.edit(object, func(from string) string {
 				to := translator.translate(step.resource, from)
-				change := peer.AddressChange{Kind: object.GetKind(), Name: name, From: strings.TrimSpace(from), To: to}
+				change := readdressapi.AddressChange{Kind: object.GetKind(), Name: name, From: strings.TrimSpace(from), To: to}
 				if edited = edited || to != from; to != from && !slices.Contains(changes, change) {
 					changes = append(changes, change)
 				}
@@ -134,7 +134,7 @@ func updateObjects(ctx context.Context, client dynamic.Interface, mapping addres
 }
 
 // keptAddresses returns the assigned load balancer addresses that are not among the changes. From and To are equal.
-func keptAddresses(ctx context.Context, client dynamic.Interface, changes []peer.AddressChange) (kept []peer.AddressChange, err error) {
+func keptAddresses(ctx context.Context, client dynamic.Interface, changes []readdressapi.AddressChange) (kept []readdressapi.AddressChange, err error) {
 	moving := map[string]bool{}
 	for _, c := range changes {
 		moving[c.From] = true
@@ -142,7 +142,7 @@ func keptAddresses(ctx context.Context, client dynamic.Interface, changes []peer
 	err = eachObject(ctx, client, services, func(service *unstructured.Unstructured) {
 		for _, allocation := range pool.ParseAllocations(service.GetAnnotations()[pool.GivenKey]) {
 			if address := allocation.Addr.String(); !moving[address] {
-				kept = append(kept, peer.AddressChange{Kind: service.GetKind(), Name: cache.MetaObjectToName(service).String(), From: address, To: address})
+				kept = append(kept, readdressapi.AddressChange{Kind: service.GetKind(), Name: cache.MetaObjectToName(service).String(), From: address, To: address})
 			}
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 )
 
 // The kinds of peer.AddressChange that are not API objects.
@@ -106,11 +107,11 @@ func checkNetworks(mapping addressmap.Mapping, cluster peer.Cluster) error {
 
 // checkCollisions refuses changes that give two different addresses the same new one. The node on a peer's host may have
 // registered the new address already.
-func checkCollisions(changes []peer.AddressChange) error {
-	users := map[string]peer.AddressChange{}
+func checkCollisions(changes []readdressapi.AddressChange) error {
+	users := map[string]readdressapi.AddressChange{}
 	for _, c := range changes {
 		other, used := users[c.To]
-		sameHost := other.Kind == kindPeer && c.Kind == kindNode && (other.Name == c.Name || c.From == c.To && other.State == peer.AddressUpdating)
+		sameHost := other.Kind == kindPeer && c.Kind == kindNode && (other.Name == c.Name || c.From == c.To && other.State == readdressapi.AddressUpdating)
 		if used && other.From != c.From && !sameHost {
 			return fmt.Errorf("%s %s and %s %s would both have the address %s: correct the mapping", other.Kind, other.Name, c.Kind, c.Name, c.To)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 )
 
 func TestPreflight_RefusesUnsafeMoves(t *testing.T) {
@@ -27,22 +28,22 @@ func TestPreflight_RefusesUnsafeMoves(t *testing.T) {
 
 func TestStatus_FollowsAMoveOfOnePeer(t *testing.T) {
 	m, peers, record := historyOf(t, "192.0.2.13=192.0.2.23").last(), threePeers(), progress{}
-	expect := func(when string, want peer.ReaddressPhase) {
+	expect := func(when string, want readdressapi.ReaddressPhase) {
 		t.Helper()
 		if got := statusOf(m, peers, record); got.Phase != want {
 			t.Errorf("%s: got %+v, want the phase %s", when, got, want)
 		}
 	}
-	expect("at first", peer.ReaddressPlanned)
+	expect("at first", readdressapi.ReaddressPlanned)
 	peers[2].HostAddresses = addresses("192.0.2.23")
-	expect("the host has its new address", peer.ReaddressInProgress)
+	expect("the host has its new address", readdressapi.ReaddressInProgress)
 	for i := range peers {
 		peers[i].Applied = []string{m.ID}
 	}
 	peers[2].Address, record.ObjectsUpdated = "192.0.2.23", []string{m.ID}
-	expect("Raft has the old address", peer.ReaddressInProgress)
-	peers[2].raftAddress, record.Nodes = "192.0.2.23", map[string]nodeProgress{"worker": {State: peer.AddressUnreachable}}
-	expect("a node is off", peer.ReaddressPartial)
+	expect("Raft has the old address", readdressapi.ReaddressInProgress)
+	peers[2].raftAddress, record.Nodes = "192.0.2.23", map[string]nodeProgress{"worker": {State: readdressapi.AddressUnreachable}}
+	expect("a node is off", readdressapi.ReaddressPartial)
 	record.Nodes = nil
-	expect("at the end", peer.ReaddressComplete)
+	expect("at the end", readdressapi.ReaddressComplete)
 }

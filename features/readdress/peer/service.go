@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -42,21 +43,21 @@ type Service struct {
 	// APINames returns the extra names and addresses of the API certificate.
 	APINames func() ([]string, error)
 	// CheckCeph returns an error if Ceph's daemons use the old address of one of the hosts.
-	CheckCeph func(ctx context.Context, hosts []peer.AddressChange) error
+	CheckCeph func(ctx context.Context, hosts []readdressapi.AddressChange) error
 }
 
 // Routes returns the routes of `controld readdress`.
 func (s *Service) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
-		hostapi.Handle(peer.ReaddressStatusRoute, func(ctx context.Context, q peer.ReaddressQuery) (peer.ReaddressStatus, error) {
+		hostapi.Handle(readdressapi.ReaddressStatusRoute, func(ctx context.Context, q readdressapi.ReaddressQuery) (readdressapi.ReaddressStatus, error) {
 			return s.status(ctx, q.Manual)
 		}),
-		hostapi.Handle(peer.ReaddressRoute, func(ctx context.Context, q peer.ReaddressRequest) (peer.ReaddressStatus, error) {
+		hostapi.Handle(readdressapi.ReaddressRoute, func(ctx context.Context, q readdressapi.ReaddressRequest) (readdressapi.ReaddressStatus, error) {
 			s.State.requestMu.Lock()
 			defer s.State.requestMu.Unlock()
 			return s.submit(ctx, q)
 		}),
-		hostapi.Handle(peer.CancelReaddressRoute, func(ctx context.Context, _ hostapi.None) (peer.ReaddressStatus, error) {
+		hostapi.Handle(readdressapi.CancelReaddressRoute, func(ctx context.Context, _ hostapi.None) (readdressapi.ReaddressStatus, error) {
 			s.State.requestMu.Lock()
 			defer s.State.requestMu.Unlock()
 			return s.cancel(ctx)
@@ -91,12 +92,12 @@ func (s *Service) fillInNames(ctx context.Context, peers []peerView) {
 	}
 }
 
-func (s *Service) status(ctx context.Context, withManualSteps bool) (peer.ReaddressStatus, error) {
+func (s *Service) status(ctx context.Context, withManualSteps bool) (readdressapi.ReaddressStatus, error) {
 	peers := s.exchange(ctx, nil)
 	last := s.State.get().History.last()
 	record, _, err := readProgress(s.Records)
 	if last.ID == "" || err != nil {
-		return peer.ReaddressStatus{Phase: peer.ReaddressNone}, err
+		return readdressapi.ReaddressStatus{Phase: readdressapi.ReaddressNone}, err
 	}
 	if withManualSteps {
 		s.fillInNames(ctx, peers)
@@ -124,7 +125,7 @@ func (s *Service) publish(ctx context.Context, h history) (notes []string, err e
 	return notes, nil
 }
 
-func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (status peer.ReaddressStatus, err error) {
+func (s *Service) submit(ctx context.Context, request readdressapi.ReaddressRequest) (status readdressapi.ReaddressStatus, err error) {
 	self := s.State.identity
 	mapping, err := s.checkRequest(request)
 	if err != nil {
@@ -162,7 +163,7 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	if status, err = s.preflight(ctx, &m, peers, objects); err != nil {
 		return status, err
 	}
-	if !slices.ContainsFunc(status.Changes, func(c peer.AddressChange) bool { return c.From != c.To }) && len(record.Nodes) == 0 {
+	if !slices.ContainsFunc(status.Changes, func(c readdressapi.AddressChange) bool { return c.From != c.To }) && len(record.Nodes) == 0 {
 		return status, errors.Join(errors.New("the mapping matches no peer, node, virtual IP, AddressPool or Service: write the old address first, as OLD=NEW"), objectsErr)
 	}
 	if err := s.checkCeph(ctx, &status, peers); err != nil {
@@ -171,16 +172,16 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	if replaces && !slices.Equal(mapping, previous.Mapping) {
 		status.Notes = append(status.Notes, "This replaces the planned change "+previous.String()+".")
 	}
-	if request.DryRun || status.Phase == peer.ReaddressPlanned {
+	if request.DryRun || status.Phase == readdressapi.ReaddressPlanned {
 		s.addManualSteps(ctx, &status, mapping)
 	}
 	if request.DryRun {
 		for i := range status.Changes {
-			if status.Changes[i].State != peer.AddressUnreachable {
+			if status.Changes[i].State != readdressapi.AddressUnreachable {
 				status.Changes[i].State = ""
 			}
 		}
-		status.Phase, status.Waiting = peer.ReaddressNone, ""
+		status.Phase, status.Waiting = readdressapi.ReaddressNone, ""
 		if hasLostAddress(peers) {
 			return status, nil
 		}
@@ -197,7 +198,7 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	return status, err
 }
 
-func (s *Service) checkRequest(request peer.ReaddressRequest) (addressmap.Mapping, error) {
+func (s *Service) checkRequest(request readdressapi.ReaddressRequest) (addressmap.Mapping, error) {
 	self := s.State.identity
 	if self.Alone {
 		return nil, peer.ErrDrill
@@ -213,31 +214,31 @@ func (s *Service) checkRequest(request peer.ReaddressRequest) (addressmap.Mappin
 }
 
 // preflight validates a new move, lists its changes, and sets its ReverseExceptions.
-func (s *Service) preflight(ctx context.Context, m *move, peers []peerView, objects []peer.AddressChange) (peer.ReaddressStatus, error) {
+func (s *Service) preflight(ctx context.Context, m *move, peers []peerView, objects []readdressapi.AddressChange) (readdressapi.ReaddressStatus, error) {
 	status := statusOf(*m, peers, progress{})
 	if err := checkPeers(*m, peers); err != nil {
 		return status, err
 	}
 	if m.VIP.To != "" {
-		status.Changes = append(status.Changes, peer.AddressChange{Kind: kindVIP, Name: "api", From: m.VIP.From, To: m.VIP.To})
+		status.Changes = append(status.Changes, readdressapi.AddressChange{Kind: kindVIP, Name: "api", From: m.VIP.From, To: m.VIP.To})
 	}
 	hosts, err := s.ListHosts(ctx)
 	if err != nil {
 		status.Notes = append(status.Notes, fmt.Sprintf("The nodes are not shown, but will be updated (%v).", err))
 	}
 	for _, node := range hosts.Nodes {
-		status.Changes = append(status.Changes, peer.AddressChange{Kind: kindNode, Name: node.Name, From: node.Address, To: m.Mapping.Translate(node.Address)})
+		status.Changes = append(status.Changes, readdressapi.AddressChange{Kind: kindNode, Name: node.Name, From: node.Address, To: m.Mapping.Translate(node.Address)})
 	}
 	status.Changes = append(status.Changes, objects...)
 	err = checkCollisions(slices.Concat(status.Changes, s.keptAddresses(ctx, objects)))
 	var inUse []string
 	for _, c := range status.Changes {
 		// Once the hosts have moved, a node may have registered its new address already.
-		if c.From != c.To || c.Kind != kindNode || status.Phase == peer.ReaddressPlanned {
+		if c.From != c.To || c.Kind != kindNode || status.Phase == readdressapi.ReaddressPlanned {
 			inUse = append(inUse, c.From)
 		}
 	}
-	status.Changes = slices.DeleteFunc(status.Changes, func(c peer.AddressChange) bool { return c.Kind == kindNode && c.From == c.To })
+	status.Changes = slices.DeleteFunc(status.Changes, func(c readdressapi.AddressChange) bool { return c.Kind == kindNode && c.From == c.To })
 	// The Node of a host that is long gone cannot be deleted without the API, and must not block the move.
 	if _, apiErr := s.API(); err != nil && apiErr != nil {
 		status.Notes = append(status.Notes, "Warning: "+err.Error()+".")
@@ -272,7 +273,7 @@ func (s *Service) poolRanges(ctx context.Context) []string {
 	return slices.Compact(ranges)
 }
 
-func (s *Service) objectChanges(ctx context.Context, mapping addressmap.Mapping) ([]peer.AddressChange, error) {
+func (s *Service) objectChanges(ctx context.Context, mapping addressmap.Mapping) ([]readdressapi.AddressChange, error) {
 	client, err := s.API()
 	if err != nil {
 		return nil, err
@@ -283,7 +284,7 @@ func (s *Service) objectChanges(ctx context.Context, mapping addressmap.Mapping)
 }
 
 // keptAddresses returns what it can read, because a move must also work without the API.
-func (s *Service) keptAddresses(ctx context.Context, changes []peer.AddressChange) []peer.AddressChange {
+func (s *Service) keptAddresses(ctx context.Context, changes []readdressapi.AddressChange) []readdressapi.AddressChange {
 	client, err := s.API()
 	if err != nil {
 		return nil
@@ -294,7 +295,7 @@ func (s *Service) keptAddresses(ctx context.Context, changes []peer.AddressChang
 	return kept
 }
 
-func (s *Service) addManualSteps(ctx context.Context, status *peer.ReaddressStatus, mapping addressmap.Mapping) {
+func (s *Service) addManualSteps(ctx context.Context, status *readdressapi.ReaddressStatus, mapping addressmap.Mapping) {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	var objects []string

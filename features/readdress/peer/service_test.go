@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -29,8 +30,8 @@ func TestService_PlanWaitsForAPeerThatHasNotRejoined(t *testing.T) {
 	}
 	service := Service{State: state, Raft: fakeRaft{members: []raftfsm.Member{self}, expected: []raftfsm.Member{absent}}}
 
-	if got := statusOf(state.get().History.last(), service.exchange(t.Context(), nil), progress{}); got.Phase != peer.ReaddressPlanned {
-		t.Errorf("got the phase %s, want %s", got.Phase, peer.ReaddressPlanned)
+	if got := statusOf(state.get().History.last(), service.exchange(t.Context(), nil), progress{}); got.Phase != readdressapi.ReaddressPlanned {
+		t.Errorf("got the phase %s, want %s", got.Phase, readdressapi.ReaddressPlanned)
 	}
 	if got, err := state.get().History.cancelled(service.exchange(t.Context(), nil), progress{}); err != nil || !got.last().isCancellation() {
 		t.Errorf("got %+v, %v, want a cancellation that host2 can apply if it has moved", got, err)
@@ -52,7 +53,7 @@ func TestService_RefusesTheAddressOfALoadBalancer(t *testing.T) {
 	if _, err := service.preflight(t.Context(), &m, threePeers(), nil); err == nil || !strings.Contains(err.Error(), "Service shop would both have") {
 		t.Errorf("got %v, want a refusal that names the Service", err)
 	}
-	moved := []peer.AddressChange{{Kind: "Service", Name: "shop", From: "192.0.2.200", To: "192.0.2.201"}}
+	moved := []readdressapi.AddressChange{{Kind: "Service", Name: "shop", From: "192.0.2.200", To: "192.0.2.201"}}
 	if got := service.keptAddresses(t.Context(), moved); len(got) != 0 {
 		t.Errorf("got the kept addresses %v, want none for a Service that moves", got)
 	}

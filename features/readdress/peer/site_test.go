@@ -25,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -153,7 +154,7 @@ func (p *sitePeer) service() *Service {
 }
 
 func (p *sitePeer) readdress(rules string) error {
-	_, err := p.service().submit(p.t.Context(), peer.ReaddressRequest{Mapping: strings.Fields(rules)})
+	_, err := p.service().submit(p.t.Context(), readdressapi.ReaddressRequest{Mapping: strings.Fields(rules)})
 	return err
 }
 
@@ -204,7 +205,7 @@ func (s *site) expectAt(subnet string) {
 		if id.Address != subnet+p.octet || id.Cluster.VIP != subnet+".10" || strings.Count(files, subnet) != 2 {
 			s.t.Errorf("%s: got the address %s, the virtual IP %s and the files %q, want all in %s", id.Name, id.Address, id.Cluster.VIP, files, subnet)
 		}
-		if status, err := p.service().status(s.t.Context(), false); err != nil || status.Phase != peer.ReaddressComplete || len(p.State.Warnings()) > 0 {
+		if status, err := p.service().status(s.t.Context(), false); err != nil || status.Phase != readdressapi.ReaddressComplete || len(p.State.Warnings()) > 0 {
 			s.t.Errorf("%s: got %+v, %v and the warnings %v, want a complete change", id.Name, status, err, p.State.Warnings())
 		}
 	}

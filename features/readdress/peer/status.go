@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 )
 
 // statusOf summarizes a move from the peers' reports and the leader's record.
-func statusOf(m move, peers []peerView, record progress) peer.ReaddressStatus {
+func statusOf(m move, peers []peerView, record progress) readdressapi.ReaddressStatus {
 	started := m.started(peers)
-	s := peer.ReaddressStatus{Mapping: m.Mapping.Strings(), Phase: peer.ReaddressPlanned, Cancelled: m.isCancellation()}
+	s := readdressapi.ReaddressStatus{Mapping: m.Mapping.Strings(), Phase: readdressapi.ReaddressPlanned, Cancelled: m.isCancellation()}
 	for _, p := range peers {
 		t, listed := m.Peers[p.id]
 		if !listed {
@@ -21,49 +21,49 @@ func statusOf(m move, peers []peerView, record progress) peer.ReaddressStatus {
 		if p.err == nil && !has(p.HostAddresses, p.Address) && !has(p.HostAddresses, t.To) {
 			p.Problem = fmt.Sprintf("its host has %s instead of %s, so it needs another mapping", p.describeAddresses(), p.Address)
 		}
-		s.Changes = append(s.Changes, peer.AddressChange{Kind: kindPeer, Name: p.Name, From: t.From, To: t.To, State: peerState(m, p, started), Problem: p.Problem})
+		s.Changes = append(s.Changes, readdressapi.AddressChange{Kind: kindPeer, Name: p.Name, From: t.From, To: t.To, State: peerState(m, p, started), Problem: p.Problem})
 	}
 	if !started {
 		return s
 	}
 	for _, name := range slices.Sorted(maps.Keys(record.Nodes)) {
 		n := record.Nodes[name]
-		s.Changes = append(s.Changes, peer.AddressChange{Kind: kindNode, Name: name, From: n.From, To: n.To, State: n.State, Problem: n.Problem})
+		s.Changes = append(s.Changes, readdressapi.AddressChange{Kind: kindNode, Name: name, From: n.From, To: n.To, State: n.State, Problem: n.Problem})
 	}
 	s.Waiting = waitingFor(m, peers, record, s.Changes)
 	switch {
 	case s.Waiting != "":
-		s.Phase = peer.ReaddressInProgress
-	case slices.ContainsFunc(s.Changes, func(c peer.AddressChange) bool { return c.State != peer.AddressDone }):
-		s.Phase = peer.ReaddressPartial
+		s.Phase = readdressapi.ReaddressInProgress
+	case slices.ContainsFunc(s.Changes, func(c readdressapi.AddressChange) bool { return c.State != readdressapi.AddressDone }):
+		s.Phase = readdressapi.ReaddressPartial
 	default:
-		s.Phase = peer.ReaddressComplete
+		s.Phase = readdressapi.ReaddressComplete
 	}
 	return s
 }
 
-func peerState(m move, p peerView, started bool) peer.AddressState {
+func peerState(m move, p peerView, started bool) readdressapi.AddressState {
 	t, applied := m.Peers[p.id], slices.Contains(p.Applied, m.ID)
 	switch {
 	case p.err != nil:
-		return peer.AddressUnreachable
+		return readdressapi.AddressUnreachable
 	case applied && p.Serving && p.Problem == "" && p.raftAddress == p.Address:
-		return peer.AddressDone
+		return readdressapi.AddressDone
 	case !applied && (!started || t.changes() && !p.hasOnly(t.To)):
-		return peer.AddressPending
+		return readdressapi.AddressPending
 	}
-	return peer.AddressUpdating
+	return readdressapi.AddressUpdating
 }
 
 // waitingFor names the work in progress, or returns "" if only hosts that cannot be updated yet remain.
-func waitingFor(m move, peers []peerView, record progress, changes []peer.AddressChange) string {
-	if i := slices.IndexFunc(changes, func(c peer.AddressChange) bool { return c.Problem != "" }); i >= 0 {
+func waitingFor(m move, peers []peerView, record progress, changes []readdressapi.AddressChange) string {
+	if i := slices.IndexFunc(changes, func(c readdressapi.AddressChange) bool { return c.Problem != "" }); i >= 0 {
 		return fmt.Sprintf("%s %s: %s", strings.ToLower(changes[i].Kind), changes[i].Name, changes[i].Problem)
 	}
 	if !slices.ContainsFunc(peers, func(p peerView) bool { return p.Serving }) {
 		return "a quorum of the peers to start at their new addresses"
 	}
-	if i := slices.IndexFunc(changes, func(c peer.AddressChange) bool { return c.State == peer.AddressUpdating }); i >= 0 {
+	if i := slices.IndexFunc(changes, func(c readdressapi.AddressChange) bool { return c.State == readdressapi.AddressUpdating }); i >= 0 {
 		return strings.ToLower(changes[i].Kind) + " " + changes[i].Name
 	}
 	switch {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
@@ -27,7 +27,7 @@ func TestPreflight_UnusableVirtualIP(t *testing.T) {
 		{"192.0.2.10=192.0.2.0", "broadcast address of 192.0.2.0/24: map the virtual IP"},
 		{siteMapping + " 192.0.2.10=198.51.100.255", "broadcast address if the new subnet is also a /24"},
 	} {
-		status, err := service.submit(t.Context(), peer.ReaddressRequest{Mapping: strings.Fields(test[0]), DryRun: true})
+		status, err := service.submit(t.Context(), readdressapi.ReaddressRequest{Mapping: strings.Fields(test[0]), DryRun: true})
 		if got := fmt.Sprint(status.Notes, err); !strings.Contains(got, test[1]) {
 			t.Errorf("%s: got %s, want %q", test[0], got, test[1])
 		}
@@ -42,7 +42,7 @@ func TestStatus_IncompleteWhileTheVirtualIPIsLeftBehind(t *testing.T) {
 	s := newSite(t)
 	must(t, s.peers[0].readdress(hostByHost))
 	s.move(newNet, s.peers...)
-	if got, err := s.peers[0].service().status(t.Context(), false); err != nil || got.Phase != peer.ReaddressInProgress || !strings.Contains(got.Waiting, "readdress 192.0.2.10=NEW") {
+	if got, err := s.peers[0].service().status(t.Context(), false); err != nil || got.Phase != readdressapi.ReaddressInProgress || !strings.Contains(got.Waiting, "readdress 192.0.2.10=NEW") {
 		t.Errorf("got %+v, %v, want a change that waits for a mapping of the virtual IP", got, err)
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/features/restore"
+	restorepeer "github.com/tripod-cluster/tripod/features/restore/peer"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -395,7 +396,7 @@ func (c *cluster) plan(t failer, saved *restore.State, options restore.Options) 
 	t.Helper()
 	api, err := restore.Connect(c.config)
 	must(t, err)
-	api.Admission, api.RetryFor = daemon.RestoreAdmission{}, time.Minute
+	api.Admission, api.RetryFor = restorepeer.Admission{}, time.Minute
 	live, err := api.Read(t.Context(), saved)
 	must(t, err)
 	plan, err := restore.NewPlan(saved, live, options)

@@ -9,8 +9,8 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/features/restore"
+	restorepeer "github.com/tripod-cluster/tripod/features/restore/peer"
 )
 
 // renamed returns a view of the cluster in which a namespace has another name, so that the cluster can import it from itself.
@@ -54,7 +54,7 @@ func TestImportStart_QuotaIsWholeAtEveryStepAndKeepsNoHeldObjectOut(t *testing.T
 	must(t, err)
 	api, err := restore.Connect(c.config)
 	must(t, err)
-	api.Admission = daemon.RestoreAdmission{}
+	api.Admission = restorepeer.Admission{}
 	plan, err := api.PlanImport(t.Context(), old, restore.ImportOptions{Namespaces: []string{to}, HasImage: func(string) bool { return true }})
 	must(t, err)
 	must(t, api.Import(t.Context(), plan, func(*restore.Step, bool) {}))

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
 	"github.com/tripod-cluster/tripod/features/whatif"
 	"github.com/tripod-cluster/tripod/features/whatif/report"
@@ -116,7 +116,7 @@ func (p *Predictor) loadWhatifCluster(ctx context.Context) (cluster whatif.Clust
 		Fenceable: p.fencing.Fenceable(), Exempt: p.fencing.ExemptPods(), Witnesses: map[string][]string{},
 	}
 	for _, node := range status.Nodes {
-		if node.State == peer.FencingArmed || node.State == peer.FencingReleasing {
+		if node.State == fencingapi.FencingArmed || node.State == fencingapi.FencingReleasing {
 			cluster.Fencing.Witnesses[node.Name] = node.Witnesses
 		}
 	}

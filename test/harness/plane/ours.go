@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -85,14 +86,14 @@ func startTripod(t testing.TB, daemon program, name string, peers int, profile s
 // joinAsVoter repeats the join request to the first peer until the new peer is a voter, as `controld join` does.
 func (p *Plane) joinAsVoter(t testing.TB, h *host, id peer.Identity) {
 	t.Helper()
-	body, err := json.Marshal(peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: 2380, APIPort: 6443, EtcdPort: 2379, Ready: true})
+	body, err := json.Marshal(membershipapi.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: 2380, APIPort: 6443, EtcdPort: 2379, Ready: true})
 	must(t, err)
-	issued, err := p.adminSocket().Token(t.Context(), peer.TokenRequest{Role: pki.RolePeer, SkipApt: true})
+	issued, err := membershipapi.NewClient(p.adminSocket()).Token(t.Context(), membershipapi.TokenRequest{Role: pki.RolePeer, SkipApt: true})
 	must(t, err)
 	token, _, err := pki.ParseToken(issued.Word + "@" + issued.Host)
 	must(t, err)
 	h.apiServerProcess.await(t, "its vote", func(ctx context.Context) error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL()+peer.JoinPath, bytes.NewReader(body))
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL()+membershipapi.JoinPath, bytes.NewReader(body))
 		if err != nil {
 			return err
 		}
@@ -103,7 +104,7 @@ func (p *Plane) joinAsVoter(t testing.TB, h *host, id peer.Identity) {
 			return err
 		}
 		defer resp.Body.Close()
-		var answer peer.JoinResponse
+		var answer membershipapi.JoinResponse
 		if err := peer.DecodeAnswer(resp, &answer); err != nil || answer.Voter {
 			return err
 		}

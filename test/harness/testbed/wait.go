@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -106,11 +107,11 @@ func (b *Testbed) AwaitNoWarnings(t testing.TB) {
 
 // AwaitFencingState waits until all nodes are ready and in a state, as host 1 sees them. An armed node must have all
 // its witnesses. guests names the workers that are not hosts of the testbed. It returns the lease IDs by node name.
-func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState, guests ...string) map[string]string {
+func (b *Testbed) AwaitFencingState(t testing.TB, want fencingapi.FencingState, guests ...string) map[string]string {
 	t.Helper()
 	leases := map[string]string{}
 	Await(t, "the fencing state is "+string(want), func() error {
-		status, err := Decode[peer.FencingStatus](b.Host(1), "controld fencing status -o json")
+		status, err := Decode[fencingapi.FencingStatus](b.Host(1), "controld fencing status -o json")
 		if err != nil {
 			return err
 		}
@@ -123,7 +124,7 @@ func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState, guests
 			if h, isHost := b.HostNamed(node.Name); isHost && h.Number <= b.spec.Peers {
 				witnesses = wantedWitnesses(b.spec.Peers-1, workers)
 			}
-			lacksWitness := want == peer.FencingArmed && (node.WitnessesChanging || len(node.Witnesses) != witnesses)
+			lacksWitness := want == fencingapi.FencingArmed && (node.WitnessesChanging || len(node.Witnesses) != witnesses)
 			if node.State != want || !node.Ready || lacksWitness {
 				return fmt.Errorf("got %+v", node)
 			}

@@ -13,7 +13,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/test/harness/pgwriters"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -72,7 +72,7 @@ func testFailover(t *testing.T) {
 		survivor, bootID := nextHost(victim), victim.Run(t, "cat /proc/sys/kernel/random/boot_id")
 		makeActive(t, victim)
 		awaitCephHealthy(t)
-		bed.AwaitFencingState(t, peer.FencingArmed)
+		bed.AwaitFencingState(t, fencingapi.FencingArmed)
 		writers.WaitForProgress(t)
 		leads := bed.Leader(t) == victim
 
@@ -87,7 +87,7 @@ func testFailover(t *testing.T) {
 
 		testbed.Must(t, fault.repair(t.Context(), victim.Number))
 		bed.AwaitHealthy(t)
-		bed.AwaitFencingState(t, peer.FencingArmed)
+		bed.AwaitFencingState(t, fencingapi.FencingArmed)
 		awaitNoLastingBlocks(t, survivor)
 		if now := victim.Run(t, "! pgrep ceph-fuse; cat /proc/sys/kernel/random/boot_id"); fault.name != "PowerCut" && now != bootID {
 			t.Errorf("%s: the host was reset", fault.name)

@@ -10,7 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/test/harness/pgwriters"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -86,7 +86,7 @@ func testRBDFailover(t *testing.T) {
 	operator.Run(t, "controld fencing enable --lease-time 40s")
 	writers := startDatabaseWith(t, 15*time.Second, "CLASS", "replicated", "# PLACEMENT", onGuests)
 	for _, fault := range []struct{ inject, repair string }{{"cut", "heal"}, {"freeze", "thaw"}, {"kill", "up"}} {
-		bed.AwaitFencingState(t, peer.FencingArmed, guest(1).Name(), guest(2).Name())
+		bed.AwaitFencingState(t, fencingapi.FencingArmed, guest(1).Name(), guest(2).Name())
 		writers.WaitForProgress(t)
 		uid, node, _ := strings.Cut(bed.Kubectl(t, "get", "pod", "db-0", "-o", "jsonpath={.metadata.uid} {.spec.nodeName}"), " ")
 		old, victim := types.UID(uid), guest(1)
@@ -102,7 +102,7 @@ func testRBDFailover(t *testing.T) {
 			t.Errorf("%s: the old client is not on the blocklist", fault.inject)
 		}
 		victim.do(t, fault.repair)
-		bed.AwaitFencingState(t, peer.FencingArmed, guest(1).Name(), guest(2).Name())
+		bed.AwaitFencingState(t, fencingapi.FencingArmed, guest(1).Name(), guest(2).Name())
 		awaitNoLastingBlocks(t, operator)
 		if now := victim.run(t, "test ! -e /dev/rbd0; cat /proc/sys/kernel/random/boot_id"); fault.inject != "kill" && now != bootID {
 			t.Errorf("%s: the host was reset", fault.inject)

@@ -14,12 +14,12 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 // certificates are what `controld certificates` shows on host i.
-func certificates(i int) (peer.AllCertificates, error) {
-	var c peer.AllCertificates
+func certificates(i int) (securityapi.AllCertificates, error) {
+	var c securityapi.AllCertificates
 	out, err := tryIn(i, "controld certificates -o json")
 	if err != nil {
 		return c, err

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/test/harness/pgwriters"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
@@ -136,7 +136,7 @@ func (f *failover) prepare(t *testing.T) {
 	}
 	startAttacher(t, f.survivor)
 	f.writers.WaitForProgress(t)
-	f.leases = bed.AwaitFencingState(t, peer.FencingArmed)
+	f.leases = bed.AwaitFencingState(t, fencingapi.FencingArmed)
 	f.pods = podsOn(t, f.client, f.victim)
 	testbed.Must(t, requestPod(f.victim, f.pods["web"], 60))
 	f.waitForExemptions(t)
@@ -253,7 +253,7 @@ func (f *failover) checkReturn(t *testing.T) {
 	if mounts := f.victim.Run(t, "grep fuse.sshfs /proc/mounts || true"); mounts != "" {
 		t.Errorf("the node is back in service with the old mounts:\n%s", mounts)
 	}
-	for node, lease := range bed.AwaitFencingState(t, peer.FencingArmed) {
+	for node, lease := range bed.AwaitFencingState(t, fencingapi.FencingArmed) {
 		if got, want := lease != f.leases[node], node == f.victim.Name(); got != want {
 			t.Errorf("%s has a new lease: got %v, want %v", node, got, want)
 		}

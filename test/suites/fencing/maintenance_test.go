@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/test/harness/pgwriters"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -27,7 +27,7 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 	bed.Host(1).Run(t, "controld fencing disable")
 	baseline := startBaseline(t)
 	bed.Host(1).Run(t, "controld fencing enable --lease-time 6s")
-	leases := bed.AwaitFencingState(t, peer.FencingArmed)
+	leases := bed.AwaitFencingState(t, fencingapi.FencingArmed)
 	baseline.check(t)
 
 	for _, step := range []struct {
@@ -45,7 +45,7 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 		t.Run(step.name, func(t *testing.T) {
 			step.run(t)
 			outlastLease()
-			if got := bed.AwaitFencingState(t, peer.FencingArmed); !maps.Equal(got, leases) {
+			if got := bed.AwaitFencingState(t, fencingapi.FencingArmed); !maps.Equal(got, leases) {
 				t.Errorf("got the leases %v, want the same as before, %v", got, leases)
 			}
 			baseline.check(t)
@@ -56,7 +56,7 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 	}
 	t.Run("Disable", func(t *testing.T) {
 		bed.Host(1).Run(t, "controld fencing disable")
-		bed.AwaitFencingState(t, peer.FencingOff)
+		bed.AwaitFencingState(t, fencingapi.FencingOff)
 		for _, h := range bed.Hosts() {
 			h.Await(t, `test "$(systemctl is-active noded-fencing)" = inactive`)
 			if tables := h.Run(t, "nft list tables"); strings.Contains(tables, "tripod_fencing") {

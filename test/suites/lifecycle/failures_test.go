@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/test/harness/catalog"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -27,7 +28,7 @@ func (s site) loseHost(t *testing.T) {
 	survivor := s.peersExcept(victim)[0]
 	identity := survivor.Run(t, volumePodIdentity)
 	survivor.Run(t, "controld fencing enable --lease-time 6s")
-	lease := s.AwaitFencingState(t, peer.FencingArmed)[victim.Name()]
+	lease := s.AwaitFencingState(t, fencingapi.FencingArmed)[victim.Name()]
 
 	victim.Kill(t)
 	survivor.Await(t, "kubectl describe node "+victim.Name(), "node.kubernetes.io/out-of-service=fenced:NoSchedule")
@@ -36,7 +37,7 @@ func (s site) loseHost(t *testing.T) {
 	survivor.Await(t, "wget -q -T 3 -t 1 -O - http://"+address, "Tripod serves this page")
 
 	victim.Start(t)
-	if got := s.AwaitFencingState(t, peer.FencingArmed)[victim.Name()]; got == lease {
+	if got := s.AwaitFencingState(t, fencingapi.FencingArmed)[victim.Name()]; got == lease {
 		t.Errorf("%s has returned with its revoked lease %s, want a new one", victim, got)
 	}
 	survivor.AwaitEqual(t, "kubectl get node "+victim.Name()+" -o jsonpath={.spec.taints}", "")

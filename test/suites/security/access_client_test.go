@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/test/harness/access"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -61,7 +62,7 @@ func dialListener(ctx context.Context, network, address string) (conn net.Conn, 
 
 // requestBodies holds the bodies that routes need before they decide about access.
 var requestBodies = map[string]string{
-	peer.JoinPath:           `{"id": "1234", "name": "candidate", "address": "192.0.2.7", "peerPort": 2380}`,
+	membershipapi.JoinPath:  `{"id": "1234", "name": "candidate", "address": "192.0.2.7", "peerPort": 2380}`,
 	jointoken.DiscoveryPath: `{"tokenID": "abcdef"}`,
 }
 

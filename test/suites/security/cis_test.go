@@ -10,21 +10,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // cisFailures runs the audit on host 1 and checks its exit code. It returns the failed controls by number.
-func cisFailures(t *testing.T) (map[string]peer.AuditControl, error) {
+func cisFailures(t *testing.T) (map[string]securityapi.AuditControl, error) {
 	out := bed.Host(1).Run(t, `code=0; controld audit cis -o json >/tmp/cis.json 2>/tmp/cis.err || code=$?; echo $code; cat /tmp/cis.json /tmp/cis.err`)
 	code, body, _ := strings.Cut(out, "\n")
-	var report peer.AuditReport
+	var report securityapi.AuditReport
 	if err := json.NewDecoder(strings.NewReader(body)).Decode(&report); err != nil {
 		return nil, fmt.Errorf("got exit code %s and no report: %s", code, body)
 	}
-	failures, wantCode := map[string]peer.AuditControl{}, "0"
+	failures, wantCode := map[string]securityapi.AuditControl{}, "0"
 	for _, control := range report.Controls {
-		if control.Status == peer.AuditFail {
+		if control.Status == securityapi.AuditFail {
 			failures[control.ID] = control
 			if control.Automated {
 				wantCode = "2"
@@ -43,7 +43,7 @@ func cisFailures(t *testing.T) (map[string]peer.AuditControl, error) {
 }
 
 // awaitCISFailures waits until exactly the given controls fail.
-func awaitCISFailures(t *testing.T, want ...string) (failures map[string]peer.AuditControl) {
+func awaitCISFailures(t *testing.T, want ...string) (failures map[string]securityapi.AuditControl) {
 	t.Helper()
 	poll.UntilNoError(t, 2*time.Minute, "the audit reports the expected controls", func() (err error) {
 		failures, err = cisFailures(t)

@@ -22,7 +22,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -98,7 +98,7 @@ func TestEncryption_RotateAndRestore(t *testing.T) {
 	bare.Run(t, "controld encryption rotate; "+readSecret, encoded)
 }
 
-func secretEncryption(t *testing.T, h testbed.Host) (status peer.SecretEncryption) {
+func secretEncryption(t *testing.T, h testbed.Host) (status securityapi.SecretEncryption) {
 	t.Helper()
 	testbed.Must(t, json.Unmarshal([]byte(h.Run(t, "controld encryption status -o json")), &status))
 	if len(status.Keys) == 0 || status.Counts.Unencrypted > 0 {

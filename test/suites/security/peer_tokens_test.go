@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -22,7 +23,7 @@ func TestPeerTokensAndApplications_OutOfReachOfClusterAdmin(t *testing.T) {
 	singleUse := first.Run(t, "controld token --role peer --single-use -o token")
 	wantJoin := func(t *testing.T, c credential, status int, text string) {
 		t.Helper()
-		if got, body := c.httpStatus(t, http.MethodPost, server, peer.JoinPath); got != status || !strings.Contains(body, text) {
+		if got, body := c.httpStatus(t, http.MethodPost, server, membershipapi.JoinPath); got != status || !strings.Contains(body, text) {
 			t.Errorf("got %d and %q, want %d and %q", got, body, status, text)
 		}
 	}
@@ -80,7 +81,7 @@ printf 'apiVersion: v1\nkind: Namespace\nmetadata: {name: genuine}\n' >/var/lib/
 		second.Run(t, "rm /var/lib/controld/pki; controld join "+singleUse, "This host is a peer now")
 		second.Run(t, listTokens, singleUseID+" peer 0 2")
 		second.Run(t, "controld applications", "genuine")
-		first.Await(t, "grep -rh "+peer.JoinPath+" /var/lib/controld/audit", `"username":"system:bootstrap:`+singleUseID)
+		first.Await(t, "grep -rh "+membershipapi.JoinPath+" /var/lib/controld/audit", `"username":"system:bootstrap:`+singleUseID)
 
 		first.Run(t, "controld member remove "+bed.Host(2).Name())
 		second.ExpectFailure(t, "controld join --reset "+singleUse, "already been used")

@@ -23,8 +23,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
@@ -54,7 +54,7 @@ func checkHardening(t *testing.T, bed *testbed.Testbed, alreadyHardened bool) {
 	}
 	bed.Host(1).Run(t, "controld recovery-key >/dev/null") // the first release created none
 	preview := harden(t, bed, "--profile cis --dry-run")
-	if len(preview.Warnings) > 0 || !slices.ContainsFunc(preview.Affected, func(a peer.AffectedWorkload) bool { return a.Name == "hello" && a.Control == "seccomp" }) {
+	if len(preview.Warnings) > 0 || !slices.ContainsFunc(preview.Affected, func(a securityapi.AffectedWorkload) bool { return a.Name == "hello" && a.Control == "seccomp" }) {
 		t.Errorf("got the preview %+v, want seccomp for the Deployment hello and no warning", preview)
 	}
 	checkSecurityBehavior(t, bed, "after the upgrade", initialBehavior)
@@ -81,7 +81,7 @@ func checkHardening(t *testing.T, bed *testbed.Testbed, alreadyHardened bool) {
 	}
 }
 
-func harden(t *testing.T, bed *testbed.Testbed, flags string) (r peer.HardenResult) {
+func harden(t *testing.T, bed *testbed.Testbed, flags string) (r securityapi.HardenResult) {
 	t.Helper()
 	progress, err := bed.Host(1).Try("controld harden -o json " + flags + " 2>&1 >/root/harden.json || { cat /root/harden.json; exit 1; }")
 	t.Logf("controld harden %s:\n%s", flags, progress)

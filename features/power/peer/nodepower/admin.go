@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/power"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -22,17 +22,17 @@ var actions = map[string]machine.Action{"on": machine.ActionOn, "off": machine.A
 // Routes returns the routes of `controld node power`.
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
-		hostapi.Handle(peer.PowerRoute, func(ctx context.Context, q peer.PowerQuery) (peer.PowerStatus, error) {
+		hostapi.Handle(powerapi.PowerRoute, func(ctx context.Context, q powerapi.PowerQuery) (powerapi.PowerStatus, error) {
 			status, err := m.status(ctx, q.Node, q.Probe)
 			if err != nil {
-				return peer.PowerStatus{}, err
+				return powerapi.PowerStatus{}, err
 			}
 			return *status, nil
 		}),
-		hostapi.Handle(peer.RequestPowerRoute, func(ctx context.Context, q peer.PowerRequest) (peer.PowerProgress, error) {
+		hostapi.Handle(powerapi.RequestPowerRoute, func(ctx context.Context, q powerapi.PowerRequest) (powerapi.PowerProgress, error) {
 			stored, err := m.submit(ctx, q)
 			if err != nil {
-				return peer.PowerProgress{}, err
+				return powerapi.PowerProgress{}, err
 			}
 			return *progress(stored), nil
 		}),
@@ -51,7 +51,7 @@ func (m *Manager) find(ctx context.Context, name string) (*power.Hosts, *machine
 	return hosts, found, err
 }
 
-func (m *Manager) status(ctx context.Context, name string, probe bool) (*peer.PowerStatus, error) {
+func (m *Manager) status(ctx context.Context, name string, probe bool) (*powerapi.PowerStatus, error) {
 	hosts, found, err := m.find(ctx, name)
 	if err != nil {
 		return nil, err
@@ -73,14 +73,14 @@ func (m *Manager) status(ctx context.Context, name string, probe bool) (*peer.Po
 			}
 		}
 	}
-	return &peer.PowerStatus{
+	return &powerapi.PowerStatus{
 		Node: name, Method: found.Spec.Method(), Power: string(s.Power), Reason: s.Reason, Problem: s.Problem, NoProofOfOff: noProof,
 		Request: progress(s.Request),
 	}, nil
 }
 
 // submit refuses early what the leader would refuse, so that such a request does not replace the previous one.
-func (m *Manager) submit(ctx context.Context, in peer.PowerRequest) (*machine.Request, error) {
+func (m *Manager) submit(ctx context.Context, in powerapi.PowerRequest) (*machine.Request, error) {
 	request := machine.Request{Action: actions[in.Action], Requester: machine.ByOperator, Reason: in.Reason, Hard: in.Hard, IgnorePods: in.Force}
 	if request.Action == "" {
 		return nil, fmt.Errorf("the action %q is not known (known: on, off, cycle)", in.Action)
@@ -105,9 +105,9 @@ func (m *Manager) submit(ctx context.Context, in peer.PowerRequest) (*machine.Re
 	return m.admit(ctx, hosts, node, request)
 }
 
-func progress(r *machine.Request) *peer.PowerProgress {
+func progress(r *machine.Request) *powerapi.PowerProgress {
 	if r == nil {
 		return nil
 	}
-	return &peer.PowerProgress{ID: r.ID, Action: string(r.Action), Requester: string(r.Requester), Time: r.Time.UTC(), Phase: string(r.Phase), Message: r.Message}
+	return &powerapi.PowerProgress{ID: r.ID, Action: string(r.Action), Requester: string(r.Requester), Time: r.Time.UTC(), Phase: string(r.Phase), Message: r.Message}
 }

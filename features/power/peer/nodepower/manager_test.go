@@ -12,8 +12,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/power"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -37,11 +37,11 @@ func TestSubmit_RefusedRequestKeepsThePreviousOne(t *testing.T) {
 	}
 	hosts := &power.Hosts{Machines: machine.Client{Dynamic: dynamicfake.NewSimpleDynamicClient(runtime.NewScheme(), object)}, Kube: fake.NewSimpleClientset()}
 	m := &Manager{Hosts: func() (*power.Hosts, error) { return hosts, nil }}
-	first, err := m.submit(t.Context(), peer.PowerRequest{Node: "new", Action: "on"})
+	first, err := m.submit(t.Context(), powerapi.PowerRequest{Node: "new", Action: "on"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for want, request := range map[string]peer.PowerRequest{
+	for want, request := range map[string]powerapi.PowerRequest{
 		"no Machine": {Node: "other", Action: "on"},
 		"no Node":    {Node: "new", Action: "off"},
 		"not known":  {Node: "new", Action: "reset"},
@@ -51,7 +51,7 @@ func TestSubmit_RefusedRequestKeepsThePreviousOne(t *testing.T) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
-	if _, err := m.submit(hostapi.ServingDryRun(t.Context()), peer.PowerRequest{Node: "new", Action: "on"}); err != nil {
+	if _, err := m.submit(hostapi.ServingDryRun(t.Context()), powerapi.PowerRequest{Node: "new", Action: "on"}); err != nil {
 		t.Errorf("dry run: got %v, want success", err)
 	}
 	if got, err := m.status(t.Context(), "new", true); err != nil || got.Request.ID != first.ID || !strings.Contains(got.Problem, "password is missing") {

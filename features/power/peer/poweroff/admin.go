@@ -10,8 +10,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/machine"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/features/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -28,18 +28,18 @@ var errDrill = errors.New("this host is running a test restore (--alone), which 
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
 		hostapi.Handle(sitepower.PeerRoute, m.Sequence.Serve),
-		hostapi.Handle(peer.PoweroffRoute, m.start),
-		hostapi.Handle(peer.PoweroffProgressRoute, func(context.Context, hostapi.None) (peer.PoweroffProgress, error) {
+		hostapi.Handle(powerapi.PoweroffRoute, m.start),
+		hostapi.Handle(powerapi.PoweroffProgressRoute, func(context.Context, hostapi.None) (powerapi.PoweroffProgress, error) {
 			return m.progress(), nil
 		}),
-		hostapi.Handle(peer.CancelPoweroffRoute, func(ctx context.Context, _ hostapi.None) (peer.PoweroffCancellation, error) {
+		hostapi.Handle(powerapi.CancelPoweroffRoute, func(ctx context.Context, _ hostapi.None) (powerapi.PoweroffCancellation, error) {
 			// An interrupted cancellation would let some of the hosts power off.
 			return m.cancel(context.WithoutCancel(ctx))
 		}),
 	}
 }
 
-func (m *Manager) start(ctx context.Context, request peer.PoweroffRequest) (plan peer.PoweroffPlan, err error) {
+func (m *Manager) start(ctx context.Context, request powerapi.PoweroffRequest) (plan powerapi.PoweroffPlan, err error) {
 	if m.cfg.Drill {
 		return plan, errDrill
 	}
@@ -121,7 +121,7 @@ func (m *Manager) coordinate(schedule sitepower.Schedule, hosts []host) error {
 	return nil
 }
 
-func (m *Manager) progress() (progress peer.PoweroffProgress) {
+func (m *Manager) progress() (progress powerapi.PoweroffProgress) {
 	status := m.Sequence.Status()
 	if !status.Active() {
 		return progress
@@ -140,7 +140,7 @@ func (m *Manager) progress() (progress peer.PoweroffProgress) {
 }
 
 // cancel also contacts the hosts if this peer knows of no power-off, because one may have missed an earlier cancellation.
-func (m *Manager) cancel(ctx context.Context) (result peer.PoweroffCancellation, err error) {
+func (m *Manager) cancel(ctx context.Context) (result powerapi.PoweroffCancellation, err error) {
 	if m.cfg.Drill {
 		return result, errDrill
 	}

@@ -17,10 +17,10 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/machine"
 	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/features/power"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/features/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
@@ -99,14 +99,14 @@ func TestStart_DoesNotWaitForDeadOrOldNodes(t *testing.T) {
 			nodes = append(nodes, testNode(fmt.Sprint("node", i), "1", "True"))
 		}
 		runManager(t, testConfig(t, nodes...), func(m *Manager) {
-			plan, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour, DryRun: true})
+			plan, err := m.start(t.Context(), powerapi.PoweroffRequest{Deadline: time.Hour, DryRun: true})
 			if notes := fmt.Sprint(plan.Notes); !strings.Contains(notes, "stay on: old") || !strings.Contains(notes, "stay on: dead") {
 				t.Errorf("got the notes %s, want the dead and the old node", notes)
 			}
 			if must(t, err); m.Paused() {
 				t.Fatal("got a pause after a dry run, want none")
 			}
-			_, err = m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour})
+			_, err = m.start(t.Context(), powerapi.PoweroffRequest{Deadline: time.Hour})
 			must(t, err)
 			time.Sleep(20 * time.Second)
 			got := m.progress()
@@ -187,7 +187,7 @@ func TestTargetsToStart_OnlyHostsThatThePoweroffStopped(t *testing.T) {
 func TestCancel_ReportsAnUnreachableHostEveryTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		runManager(t, testConfig(t, testNode("dead", "1", "True")), func(m *Manager) {
-			_, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour})
+			_, err := m.start(t.Context(), powerapi.PoweroffRequest{Deadline: time.Hour})
 			must(t, err)
 			for attempt := range 2 {
 				if got, err := m.cancel(t.Context()); err != nil || len(got.Problems) != 1 || m.Paused() {
@@ -208,7 +208,7 @@ func TestPoweroff_RecordsHostsThatBootMeanwhile(t *testing.T) {
 		}
 		cfg.Snapshot = func(context.Context) error { bootID.Store("2"); return nil }
 		runManager(t, cfg, func(m *Manager) {
-			_, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour})
+			_, err := m.start(t.Context(), powerapi.PoweroffRequest{Deadline: time.Hour})
 			must(t, err)
 			for !m.progress().Done {
 				time.Sleep(time.Second)
@@ -236,7 +236,7 @@ func TestCancel_ReachesARunningHostThatIsMarkedAsOff(t *testing.T) {
 			return hostapi.Call(ctx, target(h), sitepower.NodeRoute, request)
 		})
 		runManager(t, cfg, func(m *Manager) {
-			_, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour})
+			_, err := m.start(t.Context(), powerapi.PoweroffRequest{Deadline: time.Hour})
 			must(t, err)
 			if got, err := m.cancel(t.Context()); err != nil || len(got.Problems) != 0 || !cancelled.Load() {
 				t.Errorf("got %+v, %v and cancelled=%v, want the running host cancelled and no problem", got, err, cancelled.Load())

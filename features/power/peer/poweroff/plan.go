@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/features/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
@@ -16,7 +16,7 @@ import (
 const maxListedNames = 5
 
 // describePlan says what each phase applies to, and what the operator should know beforehand.
-func describePlan(schedule sitepower.Schedule, hosts []host, pods []*podtable.Row) peer.PoweroffPlan {
+func describePlan(schedule sitepower.Schedule, hosts []host, pods []*podtable.Row) powerapi.PoweroffPlan {
 	var subjects [sitepower.PhaseCount][]string
 	var failing, slow, invalid, down, manual []string
 	for _, row := range pods {
@@ -52,9 +52,9 @@ func describePlan(schedule sitepower.Schedule, hosts []host, pods []*podtable.Ro
 	}
 	subjects[sitepower.Snapshot] = subjects[sitepower.Peers]
 
-	var plan peer.PoweroffPlan
+	var plan powerapi.PoweroffPlan
 	for phase := range sitepower.PhaseCount {
-		plan.Phases = append(plan.Phases, peer.PoweroffPhase{Name: phase.String(), LatestStart: max(schedule[phase], 0), Subjects: summarize(subjects[phase])})
+		plan.Phases = append(plan.Phases, powerapi.PoweroffPhase{Name: phase.String(), LatestStart: max(schedule[phase], 0), Subjects: summarize(subjects[phase])})
 	}
 	note := func(text string, names []string) {
 		if len(names) > 0 {

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/features/security/authorities"
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -84,7 +85,7 @@ func (m *Manager) onCAChange() error {
 }
 
 // NodeCertificates returns the certificates that each node reports. The list is nil for a node that reports none.
-func (m *Manager) NodeCertificates(ctx context.Context) ([]peer.Certificates, error) {
+func (m *Manager) NodeCertificates(ctx context.Context) ([]securityapi.Certificates, error) {
 	client, err := m.API.Client()
 	if err != nil {
 		return nil, err
@@ -93,9 +94,9 @@ func (m *Manager) NodeCertificates(ctx context.Context) ([]peer.Certificates, er
 	if err != nil {
 		return nil, fmt.Errorf("list nodes: %w", err)
 	}
-	out := make([]peer.Certificates, 0, len(l.Items))
+	out := make([]securityapi.Certificates, 0, len(l.Items))
 	for i := range l.Items {
-		n := peer.Certificates{Name: l.Items[i].Name}
+		n := securityapi.Certificates{Name: l.Items[i].Name}
 		if json.Unmarshal([]byte(l.Items[i].Annotations[pki.CertificatesAnnotation]), &n.Certificates) != nil {
 			n.Certificates = nil
 		}
@@ -149,43 +150,43 @@ func (m *Manager) encryptionConfigIfLoaded() []byte {
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
 		hostapi.Handle(peerapi.TrustRoute, func(context.Context, hostapi.None) (pki.Trust, error) { return m.PKI.Trust() }),
-		hostapi.Handle(peer.CertificatesRoute, hostapi.NoRequest(m.allCertificates)),
-		hostapi.Handle(peer.CreateCSRRoute, m.createCSR),
-		hostapi.Handle(peer.ImportCertificatesRoute, m.importSiteCertificates),
-		hostapi.Handle(peer.ChangeAPINamesRoute, m.changeAPINames),
-		hostapi.Handle(peer.CancelCSRRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
+		hostapi.Handle(securityapi.CertificatesRoute, hostapi.NoRequest(m.allCertificates)),
+		hostapi.Handle(securityapi.CreateCSRRoute, m.createCSR),
+		hostapi.Handle(securityapi.ImportCertificatesRoute, m.importSiteCertificates),
+		hostapi.Handle(securityapi.ChangeAPINamesRoute, m.changeAPINames),
+		hostapi.Handle(securityapi.CancelCSRRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
 			return m.Rotator.Change(ctx, authorities.CARequestCancellation)
 		})),
-		hostapi.Handle(peer.SetRecoveryKeyRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RecoveryKeyRequest) error {
+		hostapi.Handle(securityapi.SetRecoveryKeyRoute, hostapi.NoResponse(func(ctx context.Context, q securityapi.RecoveryKeyRequest) error {
 			return m.Rotator.SetRecovery(ctx, q.Public)
 		})),
-		hostapi.Handle(peer.RotateCAsRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RotationQuery) error {
+		hostapi.Handle(securityapi.RotateCAsRoute, hostapi.NoResponse(func(ctx context.Context, q securityapi.RotationQuery) error {
 			if q.SelfSigned {
 				return m.startRotation(ctx, q.TokenAlgorithm, authorities.SelfSignedRotation)
 			}
 			return m.startRotation(ctx, q.TokenAlgorithm, authorities.Rotation)
 		})),
-		hostapi.Handle(peer.RetireCAsRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
+		hostapi.Handle(securityapi.RetireCAsRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
 			return m.Rotator.Change(ctx, authorities.Retirement)
 		})),
 	}
 }
 
 // allCertificates returns the cluster's CAs and the certificates that peers and nodes report.
-func (m *Manager) allCertificates(ctx context.Context) (peer.AllCertificates, error) {
-	var out peer.AllCertificates
+func (m *Manager) allCertificates(ctx context.Context) (securityapi.AllCertificates, error) {
+	var out securityapi.AllCertificates
 	known, err := m.PKI.Generations()
 	if err != nil {
 		return out, err
 	}
 	for _, g := range known {
-		out.Authorities = append(out.Authorities, peer.Authority{Generation: g.Number, Made: g.Made, Ends: g.Ends()})
+		out.Authorities = append(out.Authorities, securityapi.Authority{Generation: g.Number, Made: g.Made, Ends: g.Ends()})
 	}
 	out.SiteChain, out.CSRPending, out.APINames = describeSiteChain(known[0]), len(known[0].NextCAKey) > 0, known[0].Bundle.APINames
 	if err := m.Sync.WaitForInitialSync(ctx); err != nil {
 		// Expired certificates can be the reason why there is no quorum, so show this peer's from its files.
 		own, readErr := m.PKI.Certificates()
-		out.Peers, out.NodesError = []peer.Certificates{{Name: m.Identity.Name, Certificates: own}}, "only this peer is shown: "+err.Error()
+		out.Peers, out.NodesError = []securityapi.Certificates{{Name: m.Identity.Name, Certificates: own}}, "only this peer is shown: "+err.Error()
 		return out, readErr
 	}
 	rs, err := m.Rotator.Reports()
@@ -193,7 +194,7 @@ func (m *Manager) allCertificates(ctx context.Context) (peer.AllCertificates, er
 		return out, err
 	}
 	for _, member := range m.Raft.Members() {
-		c := peer.Certificates{Name: member.Name}
+		c := securityapi.Certificates{Name: member.Name}
 		if i := slices.IndexFunc(rs, func(r authorities.Report) bool { return r.ID == member.ID.String() }); i >= 0 {
 			c.Certificates = rs[i].Certificates
 		}

@@ -13,12 +13,13 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/security/authorities"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-func (m *Manager) createCSR(ctx context.Context, o peer.CSROptions) (peer.PEMData, error) {
+func (m *Manager) createCSR(ctx context.Context, o securityapi.CSROptions) (securityapi.PEMData, error) {
 	var csr []byte
 	err := m.Rotator.Change(ctx, func(s authorities.Observation) (doc *seal.Contents, err error) {
 		if o.Renew {
@@ -28,16 +29,16 @@ func (m *Manager) createCSR(ctx context.Context, o peer.CSROptions) (peer.PEMDat
 		doc, csr, err = authorities.CARequestWithKeyType(s, o.Subject, o.KeyType)
 		return doc, err
 	})
-	return peer.PEMData{PEM: string(csr)}, err
+	return securityapi.PEMData{PEM: string(csr)}, err
 }
 
-func (m *Manager) importSiteCertificates(ctx context.Context, certs peer.PEMData) (struct{}, error) {
+func (m *Manager) importSiteCertificates(ctx context.Context, certs securityapi.PEMData) (struct{}, error) {
 	return struct{}{}, m.startRotation(ctx, certs.TokenAlgorithm, func(s authorities.Observation) (*seal.Contents, error) {
 		return authorities.SiteCertificateImport(s, []byte(certs.PEM))
 	})
 }
 
-func (m *Manager) changeAPINames(ctx context.Context, change peer.APINamesChange) (struct{}, error) {
+func (m *Manager) changeAPINames(ctx context.Context, change securityapi.APINamesChange) (struct{}, error) {
 	add, addErr := pki.NormalizeAPINames(change.Add)
 	remove, removeErr := pki.NormalizeAPINames(change.Remove)
 	if err := errors.Join(addErr, removeErr); err != nil {

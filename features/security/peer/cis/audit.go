@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -69,14 +69,14 @@ type clusterState struct {
 
 // Run evaluates every control. It returns an error if the API objects cannot be listed. A host that cannot be
 // inspected fails its controls instead.
-func (a *Auditor) Run(ctx context.Context) (peer.AuditReport, error) {
+func (a *Auditor) Run(ctx context.Context) (securityapi.AuditReport, error) {
 	c := &clusterState{pods: a.Pods}
 	nodes, err := a.listObjects(ctx, c)
 	if err != nil {
-		return peer.AuditReport{}, fmt.Errorf("list the cluster's objects: %w: see `controld status`", err)
+		return securityapi.AuditReport{}, fmt.Errorf("list the cluster's objects: %w: see `controld status`", err)
 	}
 	if err := a.inspectHosts(ctx, c, nodes); err != nil {
-		return peer.AuditReport{}, err
+		return securityapi.AuditReport{}, err
 	}
 	return evaluate(c, time.Now()), nil
 }

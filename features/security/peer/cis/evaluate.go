@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 	manual    assessment = false
 )
 
-type finding = peer.AuditFinding
+type finding = securityapi.AuditFinding
 
 // check evaluates a control. It returns at least one finding.
 type check func(*clusterState) []finding
@@ -43,21 +43,21 @@ type control struct {
 // allControls lists the controls in the benchmark's order.
 var allControls = slices.Concat(peerFileControls, apiServerControls, controllerControls, etcdControls, authenticationAndAuditControls, nodeControls, rbacControls, workloadControls)
 
-var worstFirst = []peer.AuditStatus{peer.AuditFail, peer.AuditManual, peer.AuditPass, peer.AuditNotApplicable}
+var worstFirst = []securityapi.AuditStatus{securityapi.AuditFail, securityapi.AuditManual, securityapi.AuditPass, securityapi.AuditNotApplicable}
 
-func evaluate(c *clusterState, now time.Time) peer.AuditReport {
-	report := peer.AuditReport{Benchmark: benchmark, Time: now.UTC().Truncate(time.Second), Hosts: append(describeHosts("peer", c.peers), describeHosts("node", c.nodes)...)}
+func evaluate(c *clusterState, now time.Time) securityapi.AuditReport {
+	report := securityapi.AuditReport{Benchmark: benchmark, Time: now.UTC().Truncate(time.Second), Hosts: append(describeHosts("peer", c.peers), describeHosts("node", c.nodes)...)}
 	for _, control := range allControls {
 		result := control.evaluate(c)
 		report.Controls = append(report.Controls, result)
 		switch result.Status {
-		case peer.AuditPass:
+		case securityapi.AuditPass:
 			report.Summary.Pass++
-		case peer.AuditManual:
+		case securityapi.AuditManual:
 			report.Summary.Manual++
-		case peer.AuditNotApplicable:
+		case securityapi.AuditNotApplicable:
 			report.Summary.NotApplicable++
-		case peer.AuditFail:
+		case securityapi.AuditFail:
 			report.Summary.Fail++
 			if result.Automated {
 				report.Summary.AutomatedFail++
@@ -67,25 +67,25 @@ func evaluate(c *clusterState, now time.Time) peer.AuditReport {
 	return report
 }
 
-func (c control) evaluate(state *clusterState) peer.AuditControl {
+func (c control) evaluate(state *clusterState) securityapi.AuditControl {
 	findings := c.check(state)
 	slices.SortStableFunc(findings, func(a, b finding) int {
 		return slices.Index(worstFirst, a.Status) - slices.Index(worstFirst, b.Status)
 	})
 	worst := findings[0]
-	result := peer.AuditControl{ID: c.id, Title: c.title, Automated: c.assessment == automated, Status: worst.Status, Reason: worst.Reason, Findings: findings}
+	result := securityapi.AuditControl{ID: c.id, Title: c.title, Automated: c.assessment == automated, Status: worst.Status, Reason: worst.Reason, Findings: findings}
 	if worst.Reason == reasonNotInspected {
 		result.Fix = fixNotInspected
-	} else if worst.Status == peer.AuditFail || worst.Status == peer.AuditManual {
+	} else if worst.Status == securityapi.AuditFail || worst.Status == securityapi.AuditManual {
 		result.Fix = c.fix
 	}
 	return result
 }
 
-func describeHosts[State any](role string, hosts []host[State]) []peer.AuditHost {
-	described := make([]peer.AuditHost, len(hosts))
+func describeHosts[State any](role string, hosts []host[State]) []securityapi.AuditHost {
+	described := make([]securityapi.AuditHost, len(hosts))
 	for n, h := range hosts {
-		described[n] = peer.AuditHost{Name: h.name, Role: role}
+		described[n] = securityapi.AuditHost{Name: h.name, Role: role}
 		if h.err != nil {
 			described[n].Error = h.err.Error()
 		}
@@ -136,7 +136,7 @@ func noCounterpart(reason string) check {
 	return onCluster(func(*clusterState) finding { return notApplicable(reason) })
 }
 
-func newFinding(status peer.AuditStatus, reason string, items []string) finding {
+func newFinding(status securityapi.AuditStatus, reason string, items []string) finding {
 	items = slices.Compact(slices.Sorted(slices.Values(items)))
 	if len(items) > maxEvidence {
 		items = append(items[:maxEvidence], fmt.Sprintf("and %d more", len(items)-maxEvidence))
@@ -144,15 +144,21 @@ func newFinding(status peer.AuditStatus, reason string, items []string) finding 
 	return finding{Status: status, Reason: reason, Evidence: items}
 }
 
-func pass(reason string, items ...string) finding { return newFinding(peer.AuditPass, reason, items) }
-
-func fail(reason string, items ...string) finding { return newFinding(peer.AuditFail, reason, items) }
-
-func review(reason string, items ...string) finding {
-	return newFinding(peer.AuditManual, reason, items)
+func pass(reason string, items ...string) finding {
+	return newFinding(securityapi.AuditPass, reason, items)
 }
 
-func notApplicable(reason string) finding { return newFinding(peer.AuditNotApplicable, reason, nil) }
+func fail(reason string, items ...string) finding {
+	return newFinding(securityapi.AuditFail, reason, items)
+}
+
+func review(reason string, items ...string) finding {
+	return newFinding(securityapi.AuditManual, reason, items)
+}
+
+func notApplicable(reason string) finding {
+	return newFinding(securityapi.AuditNotApplicable, reason, nil)
+}
 
 // passIf passes or fails with a reason that states the observed value.
 func passIf(ok bool, format string, args ...any) finding {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/evidence"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/testsupport/podtabletest"
 )
@@ -50,7 +51,7 @@ func compliantCluster() *clusterState {
 	return c
 }
 
-func controlIDs(c *clusterState, matches func(peer.AuditControl) bool) string {
+func controlIDs(c *clusterState, matches func(securityapi.AuditControl) bool) string {
 	var ids []string
 	for _, control := range evaluate(c, time.Now()).Controls {
 		if matches(control) {
@@ -60,10 +61,12 @@ func controlIDs(c *clusterState, matches func(peer.AuditControl) bool) string {
 	return strings.Join(ids, " ")
 }
 
-func failed(c peer.AuditControl) bool { return c.Status == peer.AuditFail }
+func failed(c securityapi.AuditControl) bool { return c.Status == securityapi.AuditFail }
 
-func mentions(text string) func(peer.AuditControl) bool {
-	return func(c peer.AuditControl) bool { return strings.Contains(fmt.Sprint(c.Findings[0].Evidence), text) }
+func mentions(text string) func(securityapi.AuditControl) bool {
+	return func(c securityapi.AuditControl) bool {
+		return strings.Contains(fmt.Sprint(c.Findings[0].Evidence), text)
+	}
 }
 
 func TestEvaluate_ExplainsEveryControl(t *testing.T) {
@@ -78,8 +81,8 @@ func TestEvaluate_ExplainsEveryControl(t *testing.T) {
 		}
 	}
 	empty := &clusterState{peers: []host[PeerState]{{state: &PeerState{}}}, nodes: []host[nodeState]{{state: &nodeState{}}}}
-	got := controlIDs(empty, func(c peer.AuditControl) bool {
-		return c.Title != "" && c.Reason != "" && (c.Fix != "") == (failed(c) || c.Status == peer.AuditManual)
+	got := controlIDs(empty, func(c securityapi.AuditControl) bool {
+		return c.Title != "" && c.Reason != "" && (c.Fix != "") == (failed(c) || c.Status == securityapi.AuditManual)
 	})
 	if got != strings.Join(want, " ") {
 		t.Errorf("got %s, want %v", got, want)
@@ -141,9 +144,11 @@ func TestEvaluate_FaultOnOneHost(t *testing.T) {
 
 func TestEvaluate_UnreachableHostFailsItsControls(t *testing.T) {
 	c := compliantCluster()
-	want := controlIDs(c, func(c peer.AuditControl) bool { return len(c.Findings[0].Hosts) > 0 })
+	want := controlIDs(c, func(c securityapi.AuditControl) bool { return len(c.Findings[0].Hosts) > 0 })
 	c.peers[0], c.nodes[0] = host[PeerState]{name: "a", err: errors.New("down")}, host[nodeState]{name: "a", err: errors.New("down")}
-	got := controlIDs(c, func(c peer.AuditControl) bool { return failed(c) && slices.Equal(c.Findings[0].Hosts, []string{"a"}) })
+	got := controlIDs(c, func(c securityapi.AuditControl) bool {
+		return failed(c) && slices.Equal(c.Findings[0].Hosts, []string{"a"})
+	})
 	if got != want || evaluate(c, time.Now()).Summary.AutomatedFail == 0 {
 		t.Errorf("got the failures %s, want %s", got, want)
 	}
@@ -232,7 +237,7 @@ func TestEvaluate_DecodesEachPodOnce(t *testing.T) {
 func TestPodsWithTokens_TokenSecret(t *testing.T) {
 	volume := corev1.Volume{VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "token"}}}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}, Spec: corev1.PodSpec{Volumes: []corev1.Volume{volume}}}
-	for secret, want := range map[string]peer.AuditStatus{"shop/token": peer.AuditManual, "other/token": peer.AuditPass} {
+	for secret, want := range map[string]securityapi.AuditStatus{"shop/token": securityapi.AuditManual, "other/token": securityapi.AuditPass} {
 		if got := podsWithTokens(&clusterState{pods: []*podtable.Row{podtable.FromPod(pod)}, tokenSecrets: []string{secret}}).Status; got != want {
 			t.Errorf("with a token in %s: got %s, want %s", secret, got, want)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/security/kubeconfig"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -23,14 +24,14 @@ type Service struct {
 func (s Service) Feature() feature.Feature {
 	return feature.Feature{Routes: []hostapi.Handler{
 		hostapi.Handle(PeerRoute, hostapi.NoRequest(s.inspect)),
-		hostapi.Handle(peer.AuditCISRoute, hostapi.NoRequest(s.audit)),
+		hostapi.Handle(securityapi.AuditCISRoute, hostapi.NoRequest(s.audit)),
 	}}
 }
 
-func (s Service) audit(ctx context.Context) (peer.AuditReport, error) {
+func (s Service) audit(ctx context.Context) (securityapi.AuditReport, error) {
 	client, _, pods, err := s.API.CachedNodesAndPods()
 	if err != nil {
-		return peer.AuditReport{}, err
+		return securityapi.AuditReport{}, err
 	}
 	auditor := Auditor{PKI: s.PKI, Client: client, Pods: pods, Peers: map[string][]string{}}
 	for _, member := range s.Raft.Members() {

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -16,8 +17,8 @@ import (
 func (m *Manager) Feature(api feature.API) feature.Feature {
 	return feature.Feature{
 		Routes: []hostapi.Handler{
-			hostapi.Handle(peer.EncryptionRoute, func(context.Context, hostapi.None) (peer.SecretEncryption, error) { return m.Status(), nil }),
-			hostapi.Handle(peer.RotateEncryptionKeyRoute, hostapi.NoRequest(m.Rotate)),
+			hostapi.Handle(securityapi.EncryptionRoute, func(context.Context, hostapi.None) (securityapi.SecretEncryption, error) { return m.Status(), nil }),
+			hostapi.Handle(securityapi.RotateEncryptionKeyRoute, hostapi.NoRequest(m.Rotate)),
 		},
 		Operations: feature.Operations{operation.KeyRotation: m.Unfinished},
 		Details: func(_ context.Context, s *peer.Status) []health.Warning {
@@ -30,7 +31,7 @@ func (m *Manager) Feature(api feature.API) feature.Feature {
 }
 
 // combinedStatus combines the operator's encryptionConfig and the cluster's own key for `controld status`.
-func combinedStatus(configured *peer.EncryptionStatus, own peer.SecretEncryption) *peer.EncryptionStatus {
+func combinedStatus(configured *peer.EncryptionStatus, own securityapi.SecretEncryption) *peer.EncryptionStatus {
 	if len(own.Keys) == 0 && own.Problem == "" {
 		return configured
 	}

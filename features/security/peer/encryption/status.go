@@ -5,13 +5,13 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 )
 
 // Status reports the keys and the stored values in this peer's replica of the store.
-func (m *Manager) Status() peer.SecretEncryption {
-	status := peer.SecretEncryption{Keys: []peer.EncryptionKey{}}
+func (m *Manager) Status() securityapi.SecretEncryption {
+	status := securityapi.SecretEncryption{Keys: []securityapi.EncryptionKey{}}
 	values, err := ProtectedValues(m.Keyring.Store, 0)
 	status.Counts = countValues(values)
 	var set keySet
@@ -23,7 +23,7 @@ func (m *Manager) Status() peer.SecretEncryption {
 		return status
 	}
 	for _, key := range set.keys {
-		status.Keys = append(status.Keys, peer.EncryptionKey{Name: key.Name, Created: key.Created})
+		status.Keys = append(status.Keys, securityapi.EncryptionKey{Name: key.Name, Created: key.Created})
 	}
 	status.Problem = m.missingOperatorKey(status.Counts.ByProviderKey)
 	for _, kv := range values {

@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -45,13 +45,13 @@ func needsRewrite(stored []byte, keys seal.SecretKeys) bool {
 }
 
 // Count classifies the current Secrets and application records by their stored bytes.
-func Count(s *store.Store) (peer.SecretCounts, error) {
+func Count(s *store.Store) (securityapi.SecretCounts, error) {
 	values, err := ProtectedValues(s, 0)
 	return countValues(values), err
 }
 
-func countValues(values []*mvccpb.KeyValue) peer.SecretCounts {
-	counts := peer.SecretCounts{ByClusterKey: map[string]int{}, ByProvider: map[string]int{}, ByProviderKey: map[string]int{}}
+func countValues(values []*mvccpb.KeyValue) securityapi.SecretCounts {
+	counts := securityapi.SecretCounts{ByClusterKey: map[string]int{}, ByProvider: map[string]int{}, ByProviderKey: map[string]int{}}
 	for _, kv := range values {
 		if name := seal.SecretKeyName(kv.Value); name != "" {
 			counts.ByClusterKey[name]++

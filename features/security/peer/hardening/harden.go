@@ -10,11 +10,12 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
 // harden stores the requested settings, or previews their effects. It is idempotent.
-func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.HardenResult, err error) {
+func (m *Manager) harden(ctx context.Context, q securityapi.HardenRequest) (r securityapi.HardenResult, err error) {
 	if m.identity.Alone {
 		return r, peer.ErrDrill
 	}
@@ -26,7 +27,7 @@ func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.Hard
 		return r, err
 	}
 	want, err := q.ApplyTo(previous)
-	r = peer.HardenResult{Previous: previous, Settings: want, Changed: want != previous, DryRun: q.DryRun}
+	r = securityapi.HardenResult{Previous: previous, Settings: want, Changed: want != previous, DryRun: q.DryRun}
 	if err != nil {
 		return r, err
 	}

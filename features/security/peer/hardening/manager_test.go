@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -103,7 +104,7 @@ func (c *fakeCluster) restarts(i int) bool {
 	return errors.Is(err, ErrRestart)
 }
 
-func (c *fakeCluster) harden(q peer.HardenRequest) peer.HardenResult {
+func (c *fakeCluster) harden(q securityapi.HardenRequest) securityapi.HardenResult {
 	r, err := c.managers[0].harden(c.t.Context(), q)
 	must(c.t, err)
 	return r
@@ -155,7 +156,7 @@ func TestSettle_StoreIsAuthoritativeExceptAtInit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c, dir := newFakeCluster(t, 1), t.TempDir()
 			if tc.stored.Hardened() {
-				c.harden(peer.HardenRequest{Profile: tc.stored.Profile})
+				c.harden(securityapi.HardenRequest{Profile: tc.stored.Profile})
 			}
 			if tc.file != "" {
 				must(t, os.WriteFile(filepath.Join(dir, security.FileName), []byte(tc.file), 0o600))
@@ -181,7 +182,7 @@ func TestSettle_RefusesLaterFormat(t *testing.T) {
 func TestRollout_RestartsOnePeerAtATimeAndLeaderLast(t *testing.T) {
 	for size, order := range map[int][]int{1: {0}, 2: {1, 0}, 3: {1, 2, 0}, 5: {1, 2, 3, 4, 0}} {
 		c := newFakeCluster(t, size)
-		c.harden(peer.HardenRequest{})
+		c.harden(securityapi.HardenRequest{})
 		for _, next := range order {
 			for i := range size {
 				if got := c.restarts(i); got != (i == next) {
@@ -201,7 +202,7 @@ func TestRollout_RestartsOnePeerAtATimeAndLeaderLast(t *testing.T) {
 
 func TestRollout_KeepsQuorum(t *testing.T) {
 	c := newFakeCluster(t, 3)
-	c.harden(peer.HardenRequest{})
+	c.harden(securityapi.HardenRequest{})
 	c.peers[2].Reachable = false
 	if c.restarts(0) || c.restarts(1) {
 		t.Error("a peer restarts while another of three is down")
@@ -210,7 +211,7 @@ func TestRollout_KeepsQuorum(t *testing.T) {
 
 func TestRollout_ContinuesWhenLockHolderIsRemoved(t *testing.T) {
 	c := newFakeCluster(t, 4)
-	c.harden(peer.HardenRequest{})
+	c.harden(securityapi.HardenRequest{})
 	if !c.restarts(3) || c.restarts(1) {
 		t.Fatal("peer d does not hold the restart lock")
 	}
@@ -226,7 +227,7 @@ func TestStatus_NamesPendingHostsWithReasons(t *testing.T) {
 		reportingNode(t, "stuck", corev1.ConditionTrue, security.NodeReport{Problem: "disk full"}),
 		reportingNode(t, "off", corev1.ConditionUnknown, security.NodeReport{}),
 	}
-	c.harden(peer.HardenRequest{})
+	c.harden(securityapi.HardenRequest{})
 	c.managers[1].deps.CheckNextStart = func(security.Settings) error { return errors.New("bad key") }
 	if c.restarts(1) {
 		t.Error("a peer with an invalid configuration restarts")
@@ -254,7 +255,7 @@ func TestHarden_PreflightFailureChangesNothing(t *testing.T) {
 	} {
 		c := newFakeCluster(t, 3)
 		arrange(c)
-		if _, err := c.managers[0].harden(t.Context(), peer.HardenRequest{}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := c.managers[0].harden(t.Context(), securityapi.HardenRequest{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 		if got := c.recordForNodes(); got.Hardened() {
@@ -265,11 +266,11 @@ func TestHarden_PreflightFailureChangesNothing(t *testing.T) {
 
 func TestHarden_KeepsOmittedSettings(t *testing.T) {
 	c := newFakeCluster(t, 1)
-	if r := c.harden(peer.HardenRequest{DryRun: true}); !r.Changed || c.recordForNodes().Hardened() {
+	if r := c.harden(securityapi.HardenRequest{DryRun: true}); !r.Changed || c.recordForNodes().Hardened() {
 		t.Errorf("dry run: got %+v, want a change that is not stored", r)
 	}
-	c.harden(peer.HardenRequest{Profile: security.CIS})
-	for _, q := range []peer.HardenRequest{{}, {TLSMinVersion: "1.2", PodEncryption: "none"}} {
+	c.harden(securityapi.HardenRequest{Profile: security.CIS})
+	for _, q := range []securityapi.HardenRequest{{}, {TLSMinVersion: "1.2", PodEncryption: "none"}} {
 		if r := c.harden(q); r.Changed || r.Settings != cis {
 			t.Errorf("%+v: got %+v, want no change", q, r)
 		}
@@ -280,7 +281,7 @@ func TestHarden_WarnsWithoutRecoveryKey(t *testing.T) {
 	for _, hasKey := range []bool{false, true} {
 		c := newFakeCluster(t, 3)
 		c.managers[0].deps.HasRecoveryKey = func() bool { return hasKey }
-		got := strings.Join(c.harden(peer.HardenRequest{DryRun: true}).Warnings, "; ")
+		got := strings.Join(c.harden(securityapi.HardenRequest{DryRun: true}).Warnings, "; ")
 		if strings.Contains(got, "controld recovery-key") == hasKey {
 			t.Errorf("recovery key %t: got the warnings %q, want a warning only without a key", hasKey, got)
 		}
@@ -292,7 +293,7 @@ func TestHarden_NamesWorkloadsThatCISProfileRejects(t *testing.T) {
 	exporter := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "exporter"}}
 	exporter.Spec.Template.Spec = corev1.PodSpec{HostPID: true, Containers: []corev1.Container{{Name: "c"}}}
 	c.kube = fake.NewClientset(exporter, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
-	got := c.harden(peer.HardenRequest{Profile: security.CIS}).Affected
+	got := c.harden(securityapi.HardenRequest{Profile: security.CIS}).Affected
 	if len(got) != 1 || got[0].Name != exporter.Name || got[0].Control != "pod-security" {
 		t.Errorf("got %+v, want one pod-security entry for the Deployment", got)
 	}
@@ -303,7 +304,7 @@ func TestHarden_FailedWriteNamesAdminBinding(t *testing.T) {
 	c.managers[0].deps.PrepareAPI = func(ctx context.Context, _ bool) error {
 		return c.records.Write(ctx, map[string]any{"/plan": "an upgrade has started"})
 	}
-	_, err := c.managers[0].harden(t.Context(), peer.HardenRequest{})
+	_, err := c.managers[0].harden(t.Context(), securityapi.HardenRequest{})
 	if !errors.Is(err, records.ErrChanged) || !strings.Contains(err.Error(), "delete clusterrolebinding tripod:admins") {
 		t.Errorf("got %v, want a conflict and the command that removes the binding", err)
 	}

@@ -7,7 +7,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/networks"
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/features/networks/networksapi"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -17,15 +19,15 @@ import (
 
 func (p runningPeer) checkDryRuns(t *testing.T) {
 	poll.UntilNoError(t, peerTimeout, "the cluster has an encryption key", func() error {
-		if s, err := p.admin.SecretEncryption(t.Context()); err != nil || len(s.Keys) == 0 {
+		if s, err := securityapi.NewClient(p.admin).SecretEncryption(t.Context()); err != nil || len(s.Keys) == 0 {
 			return errors.Join(err, errors.New("there is no key"))
 		}
 		return nil
 	})
 	state := func() string {
-		certificates, certificatesErr := p.admin.Certificates(t.Context())
-		encryption, encryptionErr := p.admin.SecretEncryption(t.Context())
-		ranges, rangesErr := p.admin.Networks(t.Context())
+		certificates, certificatesErr := securityapi.NewClient(p.admin).Certificates(t.Context())
+		encryption, encryptionErr := securityapi.NewClient(p.admin).SecretEncryption(t.Context())
+		ranges, rangesErr := networksapi.NewClient(p.admin).Networks(t.Context())
 		series, _, seriesErr := admincredential.Load(p.cfg.StateDir)
 		must(t, errors.Join(certificatesErr, encryptionErr, rangesErr, seriesErr))
 		return fmt.Sprint(len(certificates.Authorities), certificates.APINames, encryption.Keys, ranges.Networks, series)
@@ -34,12 +36,12 @@ func (p runningPeer) checkDryRuns(t *testing.T) {
 	expand := func(cidr string) error {
 		pods, err := networks.ParseRanges(cidr)
 		must(t, err)
-		return p.admin.ExpandPodNetwork(dryRun, peer.ExpandRequest{Pods: pods})
+		return networksapi.NewClient(p.admin).ExpandPodNetwork(dryRun, networksapi.ExpandRequest{Pods: pods})
 	}
-	_, err := p.admin.RotateEncryptionKey(dryRun)
+	_, err := securityapi.NewClient(p.admin).RotateEncryptionKey(dryRun)
 	must(t, err)
-	must(t, p.admin.RotateAuthorities(dryRun))
-	must(t, p.admin.ChangeAPINames(dryRun, peer.APINamesChange{Add: []string{"api.example.com"}}))
+	must(t, securityapi.NewClient(p.admin).RotateAuthorities(dryRun))
+	must(t, securityapi.NewClient(p.admin).ChangeAPINames(dryRun, securityapi.APINamesChange{Add: []string{"api.example.com"}}))
 	must(t, hostapi.Do(dryRun, p.admin, admincredential.RevokeRoute, hostapi.None{}))
 	must(t, expand("10.244.0.0/15"))
 	if expand("10.244.0.0/24") == nil {
@@ -52,16 +54,16 @@ func (p runningPeer) checkDryRuns(t *testing.T) {
 
 func (p runningPeer) checkTokenDeletion(t *testing.T) {
 	for _, role := range []pki.Role{pki.RoleNode, pki.RolePeer} {
-		_, err := p.admin.Token(t.Context(), peer.TokenRequest{Role: role, SkipApt: true})
+		_, err := membershipapi.NewClient(p.admin).Token(t.Context(), membershipapi.TokenRequest{Role: role, SkipApt: true})
 		must(t, err)
-		tokens, err := p.admin.Tokens(t.Context())
+		tokens, err := membershipapi.NewClient(p.admin).Tokens(t.Context())
 		if err != nil || len(tokens) != 1 {
 			t.Fatalf("got %v, %v; want only the new %s token", tokens, err, role)
 		}
-		request := peer.DeleteTokenRequest{ID: tokens[0].ID}
-		must(t, hostapi.Do(hostapi.WithDryRun(t.Context()), p.admin, peer.DeleteTokenRoute, request))
-		must(t, hostapi.Do(t.Context(), p.admin, peer.DeleteTokenRoute, request))
-		if hostapi.Do(t.Context(), p.admin, peer.DeleteTokenRoute, request) == nil {
+		request := membershipapi.DeleteTokenRequest{ID: tokens[0].ID}
+		must(t, hostapi.Do(hostapi.WithDryRun(t.Context()), p.admin, membershipapi.DeleteTokenRoute, request))
+		must(t, hostapi.Do(t.Context(), p.admin, membershipapi.DeleteTokenRoute, request))
+		if hostapi.Do(t.Context(), p.admin, membershipapi.DeleteTokenRoute, request) == nil {
 			t.Errorf("got success for a deleted %s token, want an error", role)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -79,7 +80,7 @@ func startPeer(t *testing.T, s security.Settings) runningPeer {
 		if t.Failed() {
 			t.FailNow()
 		}
-		r, err := p.admin.Harden(ctx, peer.HardenRequest{TLSMinVersion: "1.3", DryRun: true})
+		r, err := securityapi.NewClient(p.admin).Harden(ctx, securityapi.HardenRequest{TLSMinVersion: "1.3", DryRun: true})
 		if len(r.Blockers) > 0 {
 			return errors.New(r.Blockers[0])
 		}
@@ -174,7 +175,7 @@ func TestPeer_AppliesCISProfileAndRestartsForChange(t *testing.T) {
 		if *got.Security != security.NewRecord(settings) || got.Networks.CheckComplete() != nil || feed.NeedsPolling() {
 			t.Errorf("got %+v, the networks %s and polling %v; want %s without polling", got.Security, got.Networks, feed.NeedsPolling(), settings)
 		}
-		must(t, p.admin.RotateAuthorities(t.Context()))
+		must(t, securityapi.NewClient(p.admin).RotateAuthorities(t.Context()))
 		poll.Until(t, peerTimeout, "the node has the new CAs, and the root CA ConfigMap has the same bundle", func() bool {
 			now, _ := feed.Settings()
 			published, err := kube.CoreV1().ConfigMaps("default").Get(t.Context(), "kube-root-ca.crt", metav1.GetOptions{})
@@ -182,7 +183,7 @@ func TestPeer_AppliesCISProfileAndRestartsForChange(t *testing.T) {
 		})
 	})
 
-	_, err := p.admin.Harden(t.Context(), peer.HardenRequest{TLSMinVersion: "1.3"})
+	_, err := securityapi.NewClient(p.admin).Harden(t.Context(), securityapi.HardenRequest{TLSMinVersion: "1.3"})
 	must(t, err)
 	select {
 	case <-p.exited:

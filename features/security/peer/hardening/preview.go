@@ -12,8 +12,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	podsecurityapi "k8s.io/pod-security-admission/api"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
@@ -23,7 +23,7 @@ type workloadCheck func(workload) string
 // previewCIS adds to r the workloads that the CIS profile affects. It checks pods as well as templates, because
 // webhooks and custom controllers create pods that match no template. Outside a dry run, it checks only Pod Security,
 // which needs no request to the nodes.
-func (m *Manager) previewCIS(ctx context.Context, r *peer.HardenResult) error {
+func (m *Manager) previewCIS(ctx context.Context, r *securityapi.HardenResult) error {
 	kube, nodes, pods, err := m.deps.Kube()
 	if err != nil {
 		return err
@@ -52,12 +52,12 @@ func (m *Manager) previewCIS(ctx context.Context, r *peer.HardenResult) error {
 }
 
 // affectedWorkloads returns at most one entry for each control and top-level workload, sorted.
-func affectedWorkloads(index workloadIndex, pods []*podtable.Row, checks map[string]workloadCheck) (affected []peer.AffectedWorkload) {
+func affectedWorkloads(index workloadIndex, pods []*podtable.Row, checks map[string]workloadCheck) (affected []securityapi.AffectedWorkload) {
 	inspect := func(w workload) {
 		owner := index.topOwner(w)
 		for control, check := range checks {
 			if effect := check(w); effect != "" {
-				affected = append(affected, peer.AffectedWorkload{
+				affected = append(affected, securityapi.AffectedWorkload{
 					Namespace: owner.object.GetNamespace(), Kind: owner.kind, Name: owner.object.GetName(), Control: control, Effect: effect,
 				})
 			}
@@ -73,11 +73,11 @@ func affectedWorkloads(index workloadIndex, pods []*podtable.Row, checks map[str
 			inspect(podWorkload(p.Pod()))
 		}
 	}
-	compare := func(a, b peer.AffectedWorkload) int {
+	compare := func(a, b securityapi.AffectedWorkload) int {
 		return cmp.Or(cmp.Compare(a.Control, b.Control), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	}
 	slices.SortStableFunc(affected, compare)
-	return slices.CompactFunc(affected, func(a, b peer.AffectedWorkload) bool { return compare(a, b) == 0 })
+	return slices.CompactFunc(affected, func(a, b securityapi.AffectedWorkload) bool { return compare(a, b) == 0 })
 }
 
 // newPodSecurityCheck evaluates the default level with the admission plugin's own checks.

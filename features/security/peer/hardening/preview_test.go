@@ -14,8 +14,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
@@ -68,7 +68,7 @@ container_threads{namespace="shop",pod="good"} 12
 		kube, err = kubernetes.NewForConfig(&rest.Config{Host: api.URL})
 		return kube, nodes, cached, err
 	}
-	result := c.harden(peer.HardenRequest{Profile: security.CIS, DryRun: true})
+	result := c.harden(securityapi.HardenRequest{Profile: security.CIS, DryRun: true})
 	var got []string
 	for _, a := range result.Affected {
 		got = append(got, a.Control+" "+a.Kind+"/"+a.Name)

@@ -6,6 +6,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/peerapi"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -13,8 +14,8 @@ import (
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
 		hostapi.Handle(peerapi.SecurityRoute, hostapi.NoRequest(m.recordForNodes)),
-		hostapi.Handle(peer.HardenRoute, m.harden),
-		hostapi.Handle(peer.SecurityRoute, func(ctx context.Context, _ hostapi.None) (peer.SecurityStatus, error) {
+		hostapi.Handle(securityapi.HardenRoute, m.harden),
+		hostapi.Handle(securityapi.SecurityRoute, func(ctx context.Context, _ hostapi.None) (peer.SecurityStatus, error) {
 			if err := m.catchUp(ctx); err != nil {
 				return peer.SecurityStatus{}, err
 			}

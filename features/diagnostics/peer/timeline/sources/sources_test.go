@@ -21,6 +21,8 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
+	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
@@ -132,7 +134,7 @@ func TestRecordCommands_OnlySuccessfulWrites(t *testing.T) {
 		}
 		mux := hostapi.NewMux(hostapi.AdminSocket, []hostapi.Handler{
 			hostapi.HandleRaw(upgrade.CommandRoute, echoBody), hostapi.HandleRaw(peer.StatusRoute, echoBody),
-			hostapi.HandleRaw(peer.PoweroffRoute, echoBody), hostapi.HandleRaw(peer.CreateTokenRoute, echoBody),
+			hostapi.HandleRaw(powerapi.PoweroffRoute, echoBody), hostapi.HandleRaw(membershipapi.CreateTokenRoute, echoBody),
 			hostapi.HandleRaw(peer.StepDownRoute, http.NotFound),
 		}, RecordCommands(recorder, "a"))
 		for _, body := range []string{`{"dryRun":true}`, strings.Repeat("x", 100<<10)} {

@@ -1,10 +1,25 @@
-package peer
+package powerapi
 
 import (
 	"context"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// The routes of `controld poweroff`, which a UPS must be able to run without a quorum. It records its own timeline entries.
+var (
+	PoweroffProgressRoute = hostapi.Define[hostapi.None, PoweroffProgress](hostapi.Spec{
+		Method: "GET", Path: PoweroffPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+	})
+	PoweroffRoute = hostapi.Define[PoweroffRequest, PoweroffPlan](hostapi.Spec{
+		Method: "POST", Path: PoweroffPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+		Timeline: hostapi.NotRecorded,
+	})
+	CancelPoweroffRoute = hostapi.Define[hostapi.None, PoweroffCancellation](hostapi.Spec{
+		Method: "DELETE", Path: PoweroffPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+		Timeline: hostapi.NotRecorded,
+	})
 )
 
 // PoweroffPath is the admin route of `controld poweroff`.
@@ -48,16 +63,16 @@ type PoweroffCancellation struct {
 }
 
 // Poweroff starts a power-off of the site, or joins the one in progress. It does not wait.
-func (a *Admin) Poweroff(ctx context.Context, request PoweroffRequest) (plan PoweroffPlan, err error) {
-	return hostapi.Call(ctx, a, PoweroffRoute, request)
+func (c Client) Poweroff(ctx context.Context, request PoweroffRequest) (plan PoweroffPlan, err error) {
+	return hostapi.Call(ctx, c.admin, PoweroffRoute, request)
 }
 
 // PoweroffProgress returns the progress of the power-off that was started on this peer.
-func (a *Admin) PoweroffProgress(ctx context.Context) (progress PoweroffProgress, err error) {
-	return hostapi.Call(ctx, a, PoweroffProgressRoute, hostapi.None{})
+func (c Client) PoweroffProgress(ctx context.Context) (progress PoweroffProgress, err error) {
+	return hostapi.Call(ctx, c.admin, PoweroffProgressRoute, hostapi.None{})
 }
 
 // CancelPoweroff cancels a power-off, or ends the wait for missing hosts after a power-on.
-func (a *Admin) CancelPoweroff(ctx context.Context) (result PoweroffCancellation, err error) {
-	return hostapi.Call(ctx, a, CancelPoweroffRoute, hostapi.None{})
+func (c Client) CancelPoweroff(ctx context.Context) (result PoweroffCancellation, err error) {
+	return hostapi.Call(ctx, c.admin, CancelPoweroffRoute, hostapi.None{})
 }

@@ -1,10 +1,17 @@
-package peer
+package securityapi
 
 import (
 	"context"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// The routes on the admin socket.
+var (
+	AuditCISRoute = hostapi.Define[hostapi.None, AuditReport](hostapi.Spec{
+		Method: "GET", Path: AuditCISPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
+	})
 )
 
 // AuditCISPath is the route of the admin socket that runs the CIS audit.
@@ -71,6 +78,6 @@ type AuditSummary struct {
 }
 
 // AuditCIS evaluates the CIS Kubernetes Benchmark against the cluster and all of its hosts.
-func (a *Admin) AuditCIS(ctx context.Context) (AuditReport, error) {
-	return hostapi.Call(ctx, a, AuditCISRoute, hostapi.None{})
+func (c Client) AuditCIS(ctx context.Context) (AuditReport, error) {
+	return hostapi.Call(ctx, c.admin, AuditCISRoute, hostapi.None{})
 }

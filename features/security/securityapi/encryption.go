@@ -1,10 +1,21 @@
-package peer
+package securityapi
 
 import (
 	"context"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// The routes on the admin socket.
+var (
+	EncryptionRoute = hostapi.Define[hostapi.None, SecretEncryption](hostapi.Spec{
+		Method: "GET", Path: "/v1/encryption", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
+	})
+	RotateEncryptionKeyRoute = hostapi.Define[hostapi.None, bool](hostapi.Spec{
+		Method: "POST", Path: "/v1/encryption/rotate", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
+		Timeline: "Requested a rotation of the encryption key", DryRun: true,
+	})
 )
 
 // SecretEncryption is the state of the encryption of Secrets and application records in the store.
@@ -36,12 +47,12 @@ type SecretCounts struct {
 }
 
 // SecretEncryption returns the state of encryption in this peer's replica of the store.
-func (a *Admin) SecretEncryption(ctx context.Context) (SecretEncryption, error) {
-	return hostapi.Call(ctx, a, EncryptionRoute, hostapi.None{})
+func (c Client) SecretEncryption(ctx context.Context) (SecretEncryption, error) {
+	return hostapi.Call(ctx, c.admin, EncryptionRoute, hostapi.None{})
 }
 
 // RotateEncryptionKey starts a rotation of the cluster's key. It returns false, and creates no key, if an earlier
 // rotation is still rewriting Secrets.
-func (a *Admin) RotateEncryptionKey(ctx context.Context) (started bool, err error) {
-	return hostapi.Call(ctx, a, RotateEncryptionKeyRoute, hostapi.None{})
+func (c Client) RotateEncryptionKey(ctx context.Context) (started bool, err error) {
+	return hostapi.Call(ctx, c.admin, RotateEncryptionKeyRoute, hostapi.None{})
 }

@@ -1,4 +1,23 @@
-package peer
+package readdressapi
+
+import (
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// The routes on the admin socket. They must work without a quorum.
+var (
+	ReaddressStatusRoute = hostapi.Define[ReaddressQuery, ReaddressStatus](hostapi.Spec{
+		Method: "GET", Path: ReaddressPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+	})
+	ReaddressRoute = hostapi.Define[ReaddressRequest, ReaddressStatus](hostapi.Spec{
+		Method: "POST", Path: ReaddressPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+		Timeline: "Requested an address change", MaxRequestBytes: 1 << 20,
+	})
+	CancelReaddressRoute = hostapi.Define[hostapi.None, ReaddressStatus](hostapi.Spec{
+		Method: "DELETE", Path: ReaddressPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+		Timeline: "Cancelled an address change",
+	})
+)
 
 // ReaddressPath is the admin route of `controld readdress`. POST takes a ReaddressRequest, GET reports the progress of
 // the latest change, and DELETE cancels it. GET searches for manual steps only with the query manual=true.
@@ -58,4 +77,9 @@ type ReaddressStatus struct {
 	// Manual lists the settings and objects that name an old address and are not changed automatically.
 	Manual []string `json:"manual,omitempty"`
 	Notes  []string `json:"notes,omitempty"`
+}
+
+// ReaddressQuery says whether the status includes the manual steps.
+type ReaddressQuery struct {
+	Manual bool `query:"manual"`
 }

@@ -1,10 +1,26 @@
-package peer
+package fencingapi
 
 import (
 	"context"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// The routes on the admin socket.
+var (
+	FencingRoute = hostapi.Define[hostapi.None, FencingStatus](hostapi.Spec{
+		Method: "GET", Path: FencingPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
+		Timeout: 3 * time.Second,
+	})
+	SetFencingRoute = hostapi.Define[FencingRequest, hostapi.None](hostapi.Spec{
+		Method: "POST", Path: FencingPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
+		Timeline: "Set the fencing settings", DryRun: true, Timeout: 30 * time.Second, MaxRequestBytes: 128 << 10,
+	})
+	FenceNodeRoute = hostapi.Define[FenceNodeRequest, hostapi.None](hostapi.Spec{
+		Method: "POST", Path: FenceNodePath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
+		Timeline: "Requested the fencing of a node", DryRun: true, Timeout: 30 * time.Second, MaxRequestBytes: 128 << 10,
+	})
 )
 
 // FencingPath is the admin route for fencing. GET returns a FencingStatus, and POST takes a FencingRequest.
@@ -94,16 +110,16 @@ type FenceNodeRequest struct {
 }
 
 // Fencing returns the fencing state of the cluster.
-func (a *Admin) Fencing(ctx context.Context) (FencingStatus, error) {
-	return hostapi.Call(ctx, a, FencingRoute, hostapi.None{})
+func (c Client) Fencing(ctx context.Context) (FencingStatus, error) {
+	return hostapi.Call(ctx, c.admin, FencingRoute, hostapi.None{})
 }
 
 // SetFencing stores the fencing settings. It does not wait for the nodes.
-func (a *Admin) SetFencing(ctx context.Context, request FencingRequest) error {
-	return hostapi.Do(ctx, a, SetFencingRoute, request)
+func (c Client) SetFencing(ctx context.Context, request FencingRequest) error {
+	return hostapi.Do(ctx, c.admin, SetFencingRoute, request)
 }
 
 // FenceNode cordons a node and revokes its lease. It does not wait until the node is fenced.
-func (a *Admin) FenceNode(ctx context.Context, node string) error {
-	return hostapi.Do(ctx, a, FenceNodeRoute, FenceNodeRequest{Node: node})
+func (c Client) FenceNode(ctx context.Context, node string) error {
+	return hostapi.Do(ctx, c.admin, FenceNodeRoute, FenceNodeRequest{Node: node})
 }

@@ -1,10 +1,21 @@
-package peer
+package powerapi
 
 import (
 	"context"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// The routes on the admin socket.
+var (
+	PowerRoute = hostapi.Define[PowerQuery, PowerStatus](hostapi.Spec{
+		Method: "GET", Path: PowerPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
+	})
+	RequestPowerRoute = hostapi.Define[PowerRequest, PowerProgress](hostapi.Spec{
+		Method: "POST", Path: PowerPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
+		Timeline: "Requested a power action for a node", DryRun: true, MaxRequestBytes: 64 << 10,
+	})
 )
 
 // PowerPath is the admin socket's route for the power of a host.
@@ -46,11 +57,17 @@ type PowerProgress struct {
 }
 
 // Power returns the power of a host. With probe, this peer asks the BMC instead of reporting the leader's last result.
-func (a *Admin) Power(ctx context.Context, node string, probe bool) (PowerStatus, error) {
-	return hostapi.Call(ctx, a, PowerRoute, PowerQuery{Node: node, Probe: probe})
+func (c Client) Power(ctx context.Context, node string, probe bool) (PowerStatus, error) {
+	return hostapi.Call(ctx, c.admin, PowerRoute, PowerQuery{Node: node, Probe: probe})
 }
 
 // RequestPower stores a request for the leader. It does not wait for the result.
-func (a *Admin) RequestPower(ctx context.Context, request PowerRequest) (PowerProgress, error) {
-	return hostapi.Call(ctx, a, RequestPowerRoute, request)
+func (c Client) RequestPower(ctx context.Context, request PowerRequest) (PowerProgress, error) {
+	return hostapi.Call(ctx, c.admin, RequestPowerRoute, request)
+}
+
+// PowerQuery has the arguments of Admin.Power.
+type PowerQuery struct {
+	Node  string `query:"node"`
+	Probe bool   `query:"probe"`
 }

@@ -1,0 +1,2 @@
+// Package readdressapi has the routes and types of `controld readdress`.
+package readdressapi
