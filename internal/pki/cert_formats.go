@@ -11,14 +11,20 @@ import (
 	"os"
 	"strings"
 
+	ber "github.com/go-asn1-ber/asn1-ber"
+
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
 // maxCertFileSize is the size in bytes of the largest file that ReadCertFiles accepts.
 const maxCertFileSize = 1 << 20
 
+func init() {
+	ber.MaxNestingDepth = 32 // The decoder keeps a copy of the content for each level.
+}
+
 // ReadCertFiles returns the certificates in the files as PEM. A file holds X.509 certificates or a PKCS #7 bundle, encoded
-// as PEM, DER or plain base64. Text may be UTF-8 or UTF-16.
+// as PEM, DER or plain base64. Text may be UTF-8, or UTF-16 with a byte order mark.
 func ReadCertFiles(paths []string) ([]byte, error) {
 	var all []*x509.Certificate
 	for _, path := range paths {
@@ -47,11 +53,8 @@ func readCertFile(path string) ([]*x509.Certificate, error) {
 	return decodeCerts(data)
 }
 
-// asciiText removes byte order marks, and the zero bytes of ASCII characters in UTF-16.
-var asciiText = strings.NewReplacer("\xef\xbb\xbf", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "")
-
 func decodeCerts(data []byte) ([]*x509.Certificate, error) {
-	text := asciiText.Replace(string(data))
+	text := string(textfile.Normalize(data))
 	if strings.Contains(text, "-----BEGIN") {
 		return decodePEMCerts([]byte(text))
 	}
@@ -110,15 +113,33 @@ func decodeDERCerts(der []byte) ([]*x509.Certificate, error) {
 // except trailing padding, for the certificate parser to accept or reject.
 func unwrapBundles(data []byte) (certs []byte) {
 	for len(bytes.TrimLeft(data, "\x00 \t\r\n")) > 0 {
-		value, rest, err := toDefiniteLengths(data, 0)
+		content, rest, err := cutBundle(data)
 		if err != nil {
-			return append(certs, data...)
+			var value asn1.RawValue
+			if rest, err = asn1.Unmarshal(data, &value); err != nil {
+				return append(certs, data...)
+			}
+			content = value.FullBytes
 		}
-		var bundle pkcs7Bundle
-		if _, err := asn1.Unmarshal(value, &bundle); err == nil {
-			value = bundle.SignedData.Certificates.Bytes
-		}
-		certs, data = append(certs, value...), rest
+		certs, data = append(certs, content...), rest
 	}
 	return certs
+}
+
+// cutBundle returns the certificates of the PKCS #7 bundle at the start of data, and the bytes after it. DER is tried
+// first, because the BER decoder rejects some names that crypto/x509 accepts.
+func cutBundle(data []byte) (certs, rest []byte, err error) {
+	var bundle pkcs7Bundle
+	if rest, err := asn1.Unmarshal(data, &bundle); err == nil {
+		return bundle.SignedData.Certificates.Bytes, rest, nil
+	}
+	unread := bytes.NewBuffer(data)
+	value, err := ber.ReadPacket(unread)
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, err := asn1.Unmarshal(value.Bytes(), &bundle); err != nil { // Bytes encodes the value with definite lengths.
+		return nil, nil, err
+	}
+	return bundle.SignedData.Certificates.Bytes, unread.Bytes(), nil
 }

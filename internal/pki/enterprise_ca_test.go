@@ -90,16 +90,24 @@ func TestDecodeCerts_StreamedBundlesAndPastedChains(t *testing.T) {
 	if streamed[1] != 0x80 {
 		t.Fatalf("got the length %#x from OpenSSL, want an indefinite one", streamed[1])
 	}
+	// Some CAs put an ampersand into a PrintableString, although ASN.1 does not allow it.
+	bundle := testca.OpenSSL(t, "crl2pkcs7", "-nocrl", "-certfile", testca.File(t, chain), "-outform", "DER")
+	ampersand := bytes.Replace(bundle, []byte("\x0c\x06signer"), []byte("\x13\x06sig&er"), 1)
+	if bytes.Equal(ampersand, bundle) {
+		t.Fatal("got no UTF8String with the common name from OpenSSL")
+	}
 	for name, c := range map[string]struct {
 		file []byte
 		want int
 	}{
-		"indefinite lengths": {streamed, 2},
-		"two bundles":        {slices.Concat(streamed, streamed, []byte("\n")), 4},
-		"indented":           {bytes.ReplaceAll(chain, []byte("\n"), []byte("\n    ")), 2},
-		"truncated bundle":   {streamed[:len(streamed)-3], 0},
-		"first dash missing": {chain[1:], 0},
-		"deep nesting":       {bytes.Repeat([]byte{0x30, 0x80}, 1000), 0},
+		"indefinite lengths":  {streamed, 2},
+		"two bundles":         {slices.Concat(streamed, streamed, []byte("\n")), 4},
+		"ampersand in a name": {ampersand, 2},
+		"indented":            {bytes.ReplaceAll(chain, []byte("\n"), []byte("\n    ")), 2},
+		"truncated bundle":    {streamed[:len(streamed)-3], 0},
+		"first dash missing":  {chain[1:], 0},
+		"deepest nesting":     {slices.Concat(bytes.Repeat([]byte{0x30, 0x80}, maxCertFileSize/4), make([]byte, maxCertFileSize/2)), 0},
+		"deep nesting":        {bytes.Repeat([]byte{0x30, 0x80}, 1000), 0},
 	} {
 		if certs, err := decodeCerts(c.file); len(certs) != c.want || (err != nil) != (c.want == 0) {
 			t.Errorf("%s: got %d certificates and %v, want %d", name, len(certs), err, c.want)

@@ -2,6 +2,7 @@ package apt
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"os/exec"
@@ -66,5 +67,16 @@ func TestEntry_OffersPhasedUpdateToEveryHost(t *testing.T) {
 	got := Entry("Package: libc6\nPhased-Update-Percentage: 10\nVersion: 3\n", File{Path: "a.deb", Size: 1, SHA256: "ab"})
 	if want := "Package: libc6\nVersion: 3\nFilename: a.deb\nSize: 1\nSHA256: ab\n\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestCompare_OrdersImageTags(t *testing.T) {
+	ascending := []string{"", "1.9", "1.10", "a:1", "a:2", "latest", "v1.2", "v1.2-9", "v1.2-10", "v1.2a", "v1.9_1", "v1.10_1"}
+	for i, a := range ascending {
+		for j, b := range ascending {
+			if got, want := Compare(a, b), cmp.Compare(i, j); got != want {
+				t.Errorf("Compare(%q, %q): got %d, want %d", a, b, got, want)
+			}
+		}
 	}
 }

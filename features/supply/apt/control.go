@@ -15,6 +15,9 @@ import (
 )
 
 // Paragraph is a Debian control paragraph: the fields of one package or Release file, as text without empty lines.
+//
+// It stays text because the catalog stores it, and compares it byte for byte with signed indexes. The reader of
+// pault.ag/go/debian does not keep the text, and its time is quadratic in the lines of a field.
 type Paragraph string
 
 // Limits on a control file. Debian's main index has about 50 MiB and 65,000 paragraphs.

@@ -3,33 +3,23 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/pem"
 	"errors"
 	"strings"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // Normalize returns the text as UTF-8 with LF line endings. It recognizes UTF-16 by its byte order mark, and removes
 // such marks from the start of every line, where the concatenation of files leaves them.
 func Normalize(file []byte) []byte {
-	text := string(file)
-	switch {
-	case strings.HasPrefix(text, "\xff\xfe") && len(file)%2 == 0:
-		text = decodeUTF16(file, binary.LittleEndian)
-	case strings.HasPrefix(text, "\xfe\xff") && len(file)%2 == 0:
-		text = decodeUTF16(file, binary.BigEndian)
+	// A file of odd length is not UTF-16. It stays as it is, so that its parser rejects it.
+	if decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file); err == nil && len(file)%2 == 0 {
+		file = decoded
 	}
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(file))
 	return []byte(strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\n\ufeff", "\n"))
-}
-
-func decodeUTF16(file []byte, order binary.ByteOrder) string {
-	units := make([]uint16, len(file)/2)
-	for i := range units {
-		units[i] = order.Uint16(file[2*i:])
-	}
-	return string(utf16.Decode(units))
 }
 
 // NormalizeArmor is like Normalize for PEM and OpenPGP armor. It also removes indentation and non-breaking spaces, and
