@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -175,3 +176,6 @@ func rpcError(err error) error {
 	}
 	return err
 }
+
+// ChangeTimeout limits a membership change or a leadership transfer.
+const ChangeTimeout = 10 * time.Second

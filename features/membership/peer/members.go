@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/members"
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
@@ -19,9 +19,6 @@ import (
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
-
-// ChangeTimeout limits a membership change or a leadership transfer.
-const ChangeTimeout = 10 * time.Second
 
 // Raft is the part of raftfsm.Node that this package uses.
 type Raft interface {
@@ -55,7 +52,7 @@ func (m *Manager) addNonvoter(ctx context.Context, q membershipapi.JoinRequest) 
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, members.ChangeTimeout)
 	defer cancel()
 	return m.Raft.AddNonvoter(ctx, raftfsm.Member{
 		ID: id, Name: q.Name, PeerAddr: hostport.Join(q.Address, q.PeerPort),
@@ -66,7 +63,7 @@ func (m *Manager) addNonvoter(ctx context.Context, q membershipapi.JoinRequest) 
 
 // promoteToVoter makes a non-voter a voter. It does nothing if the peer has not caught up yet.
 func (m *Manager) promoteToVoter(ctx context.Context, id raftfsm.PeerID) error {
-	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, members.ChangeTimeout)
 	defer cancel()
 	if err := m.Raft.Promote(ctx, id); err != nil && !errors.Is(err, raftfsm.ErrLagging) {
 		return err
@@ -86,7 +83,7 @@ func (m *Manager) Remove(ctx context.Context, nameOrID string) error {
 		if err := m.CheckRemoval(ctx, member.Name); err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, members.ChangeTimeout)
 		defer cancel()
 		if hostapi.IsDryRun(ctx) {
 			return m.Raft.CheckRemove(ctx, member.ID)
@@ -103,7 +100,7 @@ func (m *Manager) StepDown(ctx context.Context) error {
 	if err != nil || hostapi.IsDryRun(ctx) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, members.ChangeTimeout)
 	defer cancel()
 	return m.Raft.TransferLeadership(ctx, target)
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/members"
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/dataplane/announce"
-	membershippeer "github.com/tripod-cluster/tripod/features/membership/peer"
 	"github.com/tripod-cluster/tripod/features/networks/vip"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -49,7 +49,7 @@ func (v Address) handoverTask(raft *raftfsm.Node, peerClient *http.Client, holdi
 			return vipCandidates(ctx, peerClient, raft.ID(), raft.Status(ctx).Peers)
 		},
 		Transfer: func(ctx context.Context, name string) error {
-			ctx, cancel := context.WithTimeout(ctx, membershippeer.ChangeTimeout)
+			ctx, cancel := context.WithTimeout(ctx, members.ChangeTimeout)
 			defer cancel()
 			for _, m := range raft.Members() {
 				if m.Name == name {
