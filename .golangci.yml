@@ -12,7 +12,7 @@ linters:
   exclusions:
     presets: [std-error-handling] # Close of what was read, Remove of what is left over, Fprint to a terminal
 issues:
-  new-from-rev: 83773f7
+  new-from-rev: 83773f7 # .ci/lint follows moved files more exactly: see .ci/lint-patch
   max-issues-per-linter: 0
   max-same-issues: 0
 output:

@@ -65,7 +65,7 @@ var clockOffsetProgram = sync.OnceValues(func() ([]byte, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	build := exec.Command("go", "build", "-o", dir, "./test/fleet/clockoffset")
+	build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", dir, "./test/fleet/clockoffset")
 	build.Dir, build.Env = Top(), append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build clockoffset: %w\n%s", err, out)

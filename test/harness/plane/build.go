@@ -6,10 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/packaging/goenv"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
@@ -73,9 +75,8 @@ func (p program) build() error {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return fmt.Errorf("build %s: wait for a concurrent build: %w", p.name, err)
 	}
-	// These are the Makefile's settings. With others, a plain `go test` would compile Kubernetes a second time.
-	c := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", p.path(), p.pkg)
-	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOGC=400", "GOMEMLIMIT=2GiB")
+	c := exec.Command("go", "build", "-ldflags", "-s -w", "-o", p.path(), p.pkg)
+	c.Env = slices.Concat(os.Environ(), goenv.Variables(), []string{"GOGC=400", "GOMEMLIMIT=2GiB"})
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("build %s: %w\n%s", p.name, err, out)
 	}

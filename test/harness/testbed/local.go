@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/packaging/goenv"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
@@ -50,7 +51,7 @@ func (b *Testbed) Stream(ctx context.Context, script string, args ...string) err
 func (b *Testbed) localCommand(ctx context.Context, script string, args []string) *exec.Cmd {
 	command := exec.CommandContext(ctx, "bash", append([]string{"-euo", "pipefail", "-c", script, "testbed"}, args...)...)
 	command.Dir, command.WaitDelay = fleet.Top(), 5*time.Second
-	command.Env = append(b.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false")
+	command.Env = append(b.Environ(), goenv.Variables()...)
 	return command
 }
 

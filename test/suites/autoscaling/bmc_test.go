@@ -103,7 +103,7 @@ func (s *site) testUnwakeableHostStaysOn(t *testing.T) {
 func (s *site) testShutdownThroughLogind(t *testing.T) {
 	const host = 5
 	path := filepath.Join(t.TempDir(), "wakeonlan.test")
-	s.Local(t, `go test -c -vet=off -o "$1" ./features/power/node/wakeonlan`, path)
+	s.Local(t, `go test -c -vet=off -ldflags '-s -w' -o "$1" ./features/power/node/wakeonlan`, path)
 	s.Host(host).CopyFile(t, path, "/root/wakeonlan.test")
 	// The shutdown may kill the command.
 	out, err := s.Host(host).Try(`chmod +x /root/wakeonlan.test

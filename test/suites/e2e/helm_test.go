@@ -15,6 +15,8 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/packaging/goenv"
 )
 
 // helm builds the real helm of go.mod, once for a checkout, and returns its path.
@@ -23,7 +25,7 @@ func helm(t *testing.T) string {
 	path := filepath.Join(state, "bin", "helm")
 	// Go's cache makes a second build cheap, and a new version in go.mod is not missed.
 	c := exec.Command("go", "build", "-ldflags", "-s -w", "-o", path, "helm.sh/helm/v4/cmd/helm")
-	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false")
+	c.Env = append(os.Environ(), goenv.Variables()...)
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("build helm: %v\n%s", err, out)
 	}
