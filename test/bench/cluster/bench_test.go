@@ -15,11 +15,10 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
-	access "github.com/tripod-cluster/tripod/test/harness/cluster"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
-var cluster access.Cluster
+var cluster testbed.Cluster
 
 func TestMain(m *testing.M) {
 	testbed.Main(m, testbed.Spec{Name: "bench", Attach: true}, func(b *testbed.Testbed) { cluster = b.Cluster() })
@@ -49,7 +48,7 @@ func TestBench(t *testing.T) {
 // eventually waits until f says nil, and fails with what it said last.
 func eventually(t *testing.T, within time.Duration, what string, f func() error) {
 	t.Helper()
-	access.Eventually(t, within, what, f)
+	testbed.Eventually(t, within, what, f)
 }
 
 // client goes through the peer at addr, or through the virtual address when that is empty, over a connection of its own.

@@ -16,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
-	access "github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 const (
@@ -110,10 +110,10 @@ func serve(t *testing.T, who byte) int32 {
 
 // seen waits until the server called who answers at addr on every host, and returns how long after began it did on each.
 func seen(ctx context.Context, addr string, who byte, began time.Time) ([]time.Duration, error) {
-	got := make([]time.Duration, access.Hosts)
-	errs := make([]error, access.Hosts)
+	got := make([]time.Duration, testbed.Hosts)
+	errs := make([]error, testbed.Hosts)
 	var wg sync.WaitGroup
-	for i := range access.Hosts {
+	for i := range testbed.Hosts {
 		wg.Go(func() {
 			errs[i] = cluster.Inside(cluster.Host(i+1), func() error {
 				var err error

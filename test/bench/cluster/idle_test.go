@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
-	access "github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // watched is for how many seconds the daemons' CPU time is watched.
@@ -68,15 +68,15 @@ func idle(t *testing.T) []figure.Figure {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all [access.Hosts + 1]map[string]usage
-	var errs [access.Hosts + 1]error
+	var all [testbed.Hosts + 1]map[string]usage
+	var errs [testbed.Hosts + 1]error
 	var wg sync.WaitGroup
-	for i := 1; i <= access.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		wg.Go(func() { all[i], errs[i] = measureUsage(i) })
 	}
 	wg.Wait()
 	var follower, node usage
-	for i := 1; i <= access.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		if errs[i] != nil {
 			t.Fatal(errs[i])
 		}

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
-	access "github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // limit is the time after which a run of writes stops short of its count, on a machine that is too slow for it.
@@ -30,7 +30,7 @@ func writes(t *testing.T) []figure.Figure {
 		t.Fatal(err)
 	}
 	var peers []string
-	for i := 1; i <= access.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		peers = append(peers, cluster.Addr(i))
 	}
 	ns := namespace(t, "writes")

@@ -17,7 +17,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
 	"github.com/tripod-cluster/tripod/test/bench/load"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
@@ -186,5 +185,5 @@ const waitTimeout = 4 * time.Minute
 // eventually polls until f returns nil, and fails with its last error after the timeout.
 func eventually(t *testing.T, what string, f func() error) {
 	t.Helper()
-	cluster.Eventually(t, waitTimeout, what, f)
+	testbed.Eventually(t, waitTimeout, what, f)
 }

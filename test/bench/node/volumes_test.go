@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // benchVolumeLatency measures the time from PVC creation to the mounted volume.
@@ -69,10 +69,10 @@ func (r *benchFixture) installCSIDriver(t *testing.T) {
 		t.Cleanup(func() { bed.Host(n.host).Run(t, "rm -rf /var/lib/csidriver") })
 	}
 	t.Cleanup(func() {
-		bed.Kubectl(t, "delete", "csidriver", cluster.CSIDriver)
+		bed.Kubectl(t, "delete", "csidriver", testbed.CSIDriver)
 		bed.Kubectl(t, "-n", ns, "delete", "daemonset", "driver", "--cascade=foreground")
 	})
-	bed.Apply(t, ns, cluster.CSIDriverOn(names...))
+	bed.Apply(t, ns, testbed.CSIDriverOn(names...))
 	for _, n := range r.nodes {
 		eventually(t, "the driver registers on "+n.name(), func() error {
 			c, err := r.client.StorageV1().CSINodes().Get(t.Context(), n.name(), metav1.GetOptions{})
@@ -80,7 +80,7 @@ func (r *benchFixture) installCSIDriver(t *testing.T) {
 				return err
 			}
 			for _, d := range c.Spec.Drivers {
-				if d.Name == cluster.CSIDriver {
+				if d.Name == testbed.CSIDriver {
 					return nil
 				}
 			}
@@ -109,7 +109,7 @@ func (r *benchFixture) createVolume(t *testing.T, n node, ns, name string) {
 			AccessModes:                   []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimRetain,
 			ClaimRef:                      &corev1.ObjectReference{Namespace: ns, Name: name},
-			PersistentVolumeSource:        corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: cluster.CSIDriver, VolumeHandle: name}},
+			PersistentVolumeSource:        corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: testbed.CSIDriver, VolumeHandle: name}},
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {

@@ -21,7 +21,6 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
@@ -64,7 +63,7 @@ func (r *benchFixture) newWriteCounter(t *testing.T) writeCounter {
 	t.Helper()
 	c := writeCounter{nodes: r.nodes, watched: make([]watchedWrites, len(r.nodes))}
 	c.watch(t, r.client)
-	for i := 1; i <= cluster.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		peer, err := bed.Cluster().Client(bed.Fleet.Addr(i))
 		testbed.Must(t, err)
 		c.peers = append(c.peers, peer)

@@ -16,14 +16,13 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
 )
 
 const adminKubeconfig = peer.AdminKubeconfig
 
-// Cluster returns the testbed as the type of package cluster, which has Gateway, Listen, and clients that need no test.
+// Cluster returns the testbed as a Cluster, which has Gateway, Listen, and clients that need no test.
 // Its methods Leader and Whole assume three hosts.
-func (b *Testbed) Cluster() cluster.Cluster { return cluster.Cluster{Fleet: b.Fleet, State: b.State} }
+func (b *Testbed) Cluster() Cluster { return Cluster{Fleet: b.Fleet, State: b.State} }
 
 // Kubeconfig returns the path of the administrator's kubeconfig on this machine. Its server is the virtual IP.
 func (b *Testbed) Kubeconfig() string { return b.Cluster().Kubeconfig() }

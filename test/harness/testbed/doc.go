@@ -6,6 +6,7 @@
 //
 // [New] is for one test, [Main] for TestMain, and [Start] for programs. With [Spec.Attach], each of them uses the
 // cluster of `make up` instead of creating one. The packages and images must have been built by `make repo images`.
+// [FromEnv] only reaches a running cluster: it takes no lock and saves no logs.
 //
 // A method that takes a testing.TB fails the test on an error, and also works in t.Cleanup. Programs and goroutines
 // use the methods that return an error, and those of [Testbed.Fleet]. All methods may be called concurrently.

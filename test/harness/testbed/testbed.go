@@ -13,7 +13,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/test/fleet"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
 )
 
 // Testbed is a running fleet.
@@ -117,7 +116,7 @@ func (b *Testbed) Close(failed bool) error { return b.cleaner.finish(failed) }
 func configure(spec Spec) *Testbed {
 	b := &Testbed{spec: spec, Logs: BuildPath("logs", spec.Name+"-fleet")}
 	if spec.Attach {
-		b.spec.Peers = cluster.Hosts
+		b.spec.Peers = Hosts
 		b.Fleet, b.State = fleetFromEnv(demoFleet), cmp.Or(os.Getenv("TRIPOD_STATE"), BuildPath())
 		b.Fleet.Env = []string{"TRIPOD_STATE=" + b.State}
 		return b

@@ -4,7 +4,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // sidecarImagePrefix starts the names of SIG Storage's sidecar images, which packaging/images/build does not build.
@@ -18,7 +18,7 @@ type environment struct {
 }
 
 // detectEnvironment inspects the cluster and the image archives.
-func detectEnvironment(c cluster.Cluster, images archive, guest bool) (environment, error) {
+func detectEnvironment(c testbed.Cluster, images archive, guest bool) (environment, error) {
 	objects, err := c.Kubectl("get", "csidrivers,customresourcedefinitions", "-o", "name")
 	_, noCoreDNS := exec.LookPath("coredns") // packaging/images/build puts it into agnhost
 	e := environment{

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // importing bounds how long noded may take to import all archives.
@@ -39,14 +39,14 @@ func readArchives(dir string) (archive, error) {
 
 // preload hands the archives in hostDir to noded on every host, and waits until containerd has all the images that are
 // to be in them: by name and content, as it may have had others of that name.
-func preload(ctx context.Context, c cluster.Cluster, all archive, hostDir string, screen io.Writer) error {
+func preload(ctx context.Context, c testbed.Cluster, all archive, hostDir string, screen io.Writer) error {
 	var images []string
 	for name, digest := range all.images {
 		images = append(images, name+"@"+digest)
 	}
 	ctx, cancel := context.WithTimeout(ctx, importing)
 	defer cancel()
-	for i := 1; i <= cluster.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		if _, err := c.Sh(ctx, i, `cd /var/lib/noded/images
 			for f in `+hostDir+`/*.tar; do n=$(basename "$f")
 				[ "$n" -nt "$f" ] && [ "$(stat -c %s "$n")" = "$(stat -c %s "$f")" ] || { cp "$f" ".$n.part"; mv ".$n.part" "$n"; }
@@ -55,7 +55,7 @@ func preload(ctx context.Context, c cluster.Cluster, all archive, hostDir string
 		}
 	}
 	said := time.Now()
-	for i := 1; i <= cluster.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		for {
 			have, err := c.Sh(ctx, i, "ctr -n k8s.io images ls | awk '{print $1 \"@\" $3}'")
 			if err != nil {

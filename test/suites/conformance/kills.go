@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // kills takes the peers' processes away in turn, one each period, as a power cut of the process would, and leaves it to
@@ -20,8 +20,8 @@ type kills struct {
 	screen io.Writer
 }
 
-func newKills(c cluster.Cluster, period time.Duration, screen io.Writer) kills {
-	return kills{period: period, hosts: cluster.Hosts, screen: screen, whole: c.Whole, kill: func(host int) error {
+func newKills(c testbed.Cluster, period time.Duration, screen io.Writer) kills {
+	return kills{period: period, hosts: testbed.Hosts, screen: screen, whole: c.Whole, kill: func(host int) error {
 		_, err := c.Script(host, "systemctl kill --signal=KILL controld.service")
 		return err
 	}}

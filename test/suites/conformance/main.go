@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/fleet"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // options are the flags.
@@ -83,7 +83,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	if err != nil {
 		return false, err
 	}
-	c, err := cluster.FromEnv()
+	c, err := testbed.FromEnv()
 	if err != nil {
 		return false, err
 	}
@@ -272,7 +272,7 @@ func (s suite) attempt(ctx context.Context, rs records, tests []string, causes m
 }
 
 // report writes what a run leaves, and tells whether it went as expected.
-func report(ctx context.Context, c cluster.Cluster, out string, rs records, causes map[string]string, screen io.Writer) (good bool, err error) {
+func report(ctx context.Context, c testbed.Cluster, out string, rs records, causes map[string]string, screen io.Writer) (good bool, err error) {
 	if err := rs.writeJUnit(filepath.Join(out, "junit.xml")); err != nil {
 		return false, err
 	}

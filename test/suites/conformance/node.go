@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // Upstream's test/e2e_node is a separate binary that runs on the host of a single-node cluster. Only a test's file
@@ -72,7 +72,7 @@ func (h nodeRunner) command(flags []string) []string {
 }
 
 // fetchJUnitReport copies the JUnit report from the host.
-func (h nodeRunner) fetchJUnitReport(ctx context.Context, c cluster.Cluster, to string) error {
+func (h nodeRunner) fetchJUnitReport(ctx context.Context, c testbed.Cluster, to string) error {
 	report, err := c.Sh(context.WithoutCancel(ctx), 1, "cat "+nodeTestWorkDir+"/junit_01.xml")
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (h nodeRunner) fetchJUnitReport(ctx context.Context, c cluster.Cluster, to 
 
 // serveReadOnlyPort serves the node's metrics on 127.0.0.1:10255 of host 1, where the tests expect the kubelet's
 // unauthenticated port.
-func serveReadOnlyPort(c cluster.Cluster) (io.Closer, error) {
+func serveReadOnlyPort(c testbed.Cluster) (io.Closer, error) {
 	var l net.Listener
 	err := c.Inside(c.Host(1), func() (err error) { l, err = net.Listen("tcp", "127.0.0.1:10255"); return err })
 	if err != nil {
@@ -103,7 +103,7 @@ func serveReadOnlyPort(c cluster.Cluster) (io.Closer, error) {
 
 // reduceToOneNode makes host 1 the only node until undo is called. It returns a cluster-admin token, the only kind of
 // credential that e2e_node accepts.
-func reduceToOneNode(ctx context.Context, c cluster.Cluster) (token string, undo func() error, err error) {
+func reduceToOneNode(ctx context.Context, c testbed.Cluster) (token string, undo func() error, err error) {
 	var errs []error
 	kubectl := func(args ...string) string {
 		output, err := c.Kubectl(args...)
@@ -120,13 +120,13 @@ func reduceToOneNode(ctx context.Context, c cluster.Cluster) (token string, undo
 	undo = func() error {
 		errs = nil
 		deleteAccount()
-		for i := 2; i <= cluster.Hosts; i++ {
+		for i := 2; i <= testbed.Hosts; i++ {
 			systemctl(i, "start")
 		}
 		return errors.Join(errs...)
 	}
 	deleteAccount()
-	for i := 2; i <= cluster.Hosts; i++ {
+	for i := 2; i <= testbed.Hosts; i++ {
 		systemctl(i, "stop")
 		kubectl("delete", "--ignore-not-found", "node", c.Host(i))
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // A host whose noded.yaml has pools of its own is left as it is.
@@ -22,10 +22,10 @@ systemctl restart noded`
 
 // overcommitPools overcommits each host's default pool until undo is called. Upstream's StatefulSet tests
 // ask for up to 10 GiB for each replica and write a few MiB, and the hosts share one disk.
-func overcommitPools(ctx context.Context, c cluster.Cluster) (undo func() error, err error) {
+func overcommitPools(ctx context.Context, c testbed.Cluster) (undo func() error, err error) {
 	each := func(ctx context.Context, script string) error {
 		var errs []error
-		for i := 1; i <= cluster.Hosts; i++ {
+		for i := 1; i <= testbed.Hosts; i++ {
 			if _, err := c.Sh(ctx, i, script); err != nil {
 				errs = append(errs, fmt.Errorf("configure the pool of host %d: %w", i, err))
 			}

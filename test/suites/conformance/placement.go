@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	watchtools "k8s.io/client-go/tools/watch"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // placementPolicy sends every new pod to the node %s, which may have the taint of test/harness/guest/host. Cordoning the other
@@ -45,7 +45,7 @@ spec: {policyName: conformance-placement}
 `
 
 // withPodsOnNode calls runTests while all new pods are sent to one node. It fails unless pods ran there and only there.
-func withPodsOnNode(ctx context.Context, c cluster.Cluster, node string, screen io.Writer, runTests func() error) (err error) {
+func withPodsOnNode(ctx context.Context, c testbed.Cluster, node string, screen io.Writer, runTests func() error) (err error) {
 	api, err := c.Client("")
 	if err != nil {
 		return err
@@ -83,9 +83,9 @@ func withPodsOnNode(ctx context.Context, c cluster.Cluster, node string, screen 
 }
 
 // waitForPlacementPolicy waits until every peer applies the policy.
-func waitForPlacementPolicy(ctx context.Context, c cluster.Cluster) error {
+func waitForPlacementPolicy(ctx context.Context, c testbed.Cluster) error {
 	probe := &v1.Pod{ObjectMeta: metav1.ObjectMeta{GenerateName: "probe-"}, Spec: v1.PodSpec{Containers: []v1.Container{{Name: "c", Image: "tripod.local/pause:1"}}}}
-	for i := 1; i <= cluster.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		api, err := c.Client(c.Addr(i))
 		if err != nil {
 			return err

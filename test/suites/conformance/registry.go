@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // archive is what a file of packaging/images/pack holds.
@@ -109,7 +109,7 @@ func (g registry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // lendRegistry serves the images of upstream's registry on the fleet's switch and makes every host pull them from there,
 // as an operator does with a mirror: some tests insist on pulling. What it returns ends that.
-func lendRegistry(ctx context.Context, c cluster.Cluster, all archive) (takeBack func() error, err error) {
+func lendRegistry(ctx context.Context, c testbed.Cluster, all archive) (takeBack func() error, err error) {
 	const host = "registry.k8s.io"
 	l, err := c.Listen()
 	if err != nil {
@@ -119,7 +119,7 @@ func lendRegistry(ctx context.Context, c cluster.Cluster, all archive) (takeBack
 	go func() { _ = server.Serve(l) }()
 	each := func(ctx context.Context, script string) error {
 		var errs []error
-		for i := 1; i <= cluster.Hosts; i++ {
+		for i := 1; i <= testbed.Hosts; i++ {
 			_, err := c.Sh(ctx, i, script)
 			errs = append(errs, err)
 		}

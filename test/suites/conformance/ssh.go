@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // kubeletUnit matches the commands with which upstream's tests stop and start the node agent.
@@ -22,12 +22,12 @@ var kubeletUnit = regexp.MustCompile(`(systemctl \w+) kubelet\b`)
 
 // serveSSH answers on port 22 of each host until ctx ends, for the upstream tests that run commands on nodes. It writes
 // the only key that it accepts to keyFile.
-func serveSSH(ctx context.Context, c cluster.Cluster, keyFile string) error {
+func serveSSH(ctx context.Context, c testbed.Cluster, keyFile string) error {
 	config, err := newSSHConfig(keyFile)
 	if err != nil {
 		return fmt.Errorf("create the tests' SSH key: %w", err)
 	}
-	for i := 1; i <= cluster.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		var listener net.Listener
 		if err := c.Inside(c.Host(i), func() (err error) { listener, err = net.Listen("tcp", ":22"); return err }); err != nil {
 			return fmt.Errorf("open the SSH port of host %d: %w", i, err)

@@ -15,12 +15,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // suite runs upstream's programs against a cluster.
 type suite struct {
-	cluster cluster.Cluster
+	cluster testbed.Cluster
 	bin     string // directory of e2e.test and ginkgo
 	kubectl string
 	drivers []string // definitions of CSI drivers, for which upstream has tests too
@@ -119,6 +119,6 @@ func (s suite) command(flags []string, dir string) []string {
 		run, provider = append(run, "env", "KUBE_SSH_USER=root", "KUBE_SSH_KEY_PATH="+s.sshKey), "local"
 	}
 	return slices.Concat(run, []string{filepath.Join(s.bin, "ginkgo")}, flags, []string{filepath.Join(s.bin, "e2e.test"), "--", "--provider=" + provider,
-		"--kubeconfig=" + s.cluster.Kubeconfig(), "--kubectl-path=" + s.kubectl, "--num-nodes=" + strconv.Itoa(cluster.Hosts), "--minStartupPods=0", "--report-dir=" + dir,
+		"--kubeconfig=" + s.cluster.Kubeconfig(), "--kubectl-path=" + s.kubectl, "--num-nodes=" + strconv.Itoa(testbed.Hosts), "--minStartupPods=0", "--report-dir=" + dir,
 		"--non-blocking-taints=node-role.kubernetes.io/control-plane,guest"}, s.define())
 }

@@ -3,14 +3,14 @@ package main
 import (
 	"errors"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // makeWorkerNode takes the control-plane role off one node until undo is called. Every fleet host is a peer, and upstream's
 // tests of externalTrafficPolicy: Local fail in a cluster that has no node without that role.
-func makeWorkerNode(c cluster.Cluster) (undo func() error, err error) {
+func makeWorkerNode(c testbed.Cluster) (undo func() error, err error) {
 	const annotation = "tripod.dev/control-plane-role"
-	node := "node/" + c.Host(cluster.Hosts)
+	node := "node/" + c.Host(testbed.Hosts)
 	undo = func() error {
 		_, err := c.Kubectl("annotate", node, annotation+"-")
 		return err

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	access "github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // csiPod is a pod with a pre-provisioned volume of test/tools/csidriver.
@@ -57,7 +57,7 @@ func TestCSI_CrashesDuringOperations(t *testing.T) {
 		_, _ = tryKubectl("delete", "csidriver", "csi.tripod.test", "--ignore-not-found")
 		_, _ = tryIn(host, "rm -rf /var/lib/csidriver")
 	})
-	apply(t, ns, access.CSIDriverOn(node))
+	apply(t, ns, testbed.CSIDriverOn(node))
 	registered := func() error {
 		out, err := tryKubectl("get", "csinode", node, "-o", "jsonpath={.spec.drivers[*].name}")
 		if err == nil && !strings.Contains(out, "csi.tripod.test") {

@@ -22,17 +22,16 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/test/fleet"
-	access "github.com/tripod-cluster/tripod/test/harness/cluster"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
-const hosts = access.Hosts
+const hosts = testbed.Hosts
 
 var (
 	bed *testbed.Testbed
 	// there is the cluster under test; FLEET_* and TRIPOD_STATE in the environment
 	// choose another than the one of `make up`.
-	there   access.Cluster
+	there   testbed.Cluster
 	cluster fleet.Fleet
 	state   string // where `make up` left the kubeconfig
 )
@@ -185,7 +184,7 @@ func eventually(t testing.TB, within time.Duration, what string, f func() error)
 }
 
 // eventuallyFast is eventually for a condition that starts no process. It checks ten times a second.
-var eventuallyFast = access.Eventually
+var eventuallyFast = testbed.Eventually
 
 // status is what `controld status` says on host i.
 func status(i int) (peer.Status, error) { return there.Status(i) }

@@ -16,7 +16,7 @@ import (
 
 	"k8s.io/client-go/util/cert"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // ingressManifest has no ingressClassName, so the default IngressClass applies.
@@ -48,7 +48,7 @@ func (s exampleCluster) checkIngressResponds(t *testing.T) {
 	s.apply(t, "default", "ingress/hello secret/hello-tls", fmt.Sprintf(ingressManifest, chain, key))
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(chain)
-	cluster.Eventually(t, time.Minute, "the page, at the address that the Ingress shows", func() error {
+	testbed.Eventually(t, time.Minute, "the page, at the address that the Ingress shows", func() error {
 		address, err := s.TryKubectl("-n", "default", "get", "ingress", "hello", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
 		if err != nil || address == "" {
 			return fmt.Errorf("it shows no address: %v", err)

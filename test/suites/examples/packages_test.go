@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
@@ -23,7 +22,7 @@ type exampleCluster struct{ *testbed.Testbed }
 
 func TestExamples(t *testing.T) {
 	s := exampleCluster{testbed.New(t, testbed.Spec{Name: "examples", Attach: true})}
-	cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.CheckHealthy)
+	testbed.Eventually(t, 2*time.Minute, "the cluster is healthy", s.CheckHealthy)
 	s.addBundle(t)
 	t.Cleanup(func() {
 		s.Host(1).Run(t, aptGetCommand+"purge "+packages)
@@ -52,7 +51,7 @@ func (s exampleCluster) addBundle(t *testing.T) {
 
 func (s exampleCluster) checkRemovalPrunesObjects(t *testing.T) {
 	s.Host(1).Run(t, aptGetCommand+"remove "+packages)
-	cluster.Eventually(t, 2*time.Minute, "the packages' objects are deleted", func() error {
+	testbed.Eventually(t, 2*time.Minute, "the packages' objects are deleted", func() error {
 		const kinds = "deployments,pods,services,configmaps,serviceaccounts,networkpolicies,poddisruptionbudgets,clusterroles,clusterrolebindings,ingressclasses"
 		all, err := s.TryKubectl("get", kinds, "-A", "-o", `jsonpath={range .items[*]}{.kind} {.metadata.namespace} {.metadata.name} {"\n"}{end}`)
 		for line := range strings.Lines(all + " \n") { // TryKubectl trims the end of the last line.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
+	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
 // queryAPI calls the Prometheus API from inside its pod, because its NetworkPolicy denies all other clients.
@@ -56,14 +56,14 @@ func (s exampleCluster) rules() (all []rule, err error) {
 }
 
 func (s exampleCluster) checkAllTargetsScraped(t *testing.T) {
-	for i := 1; i <= cluster.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		for _, want := range []string{
 			fmt.Sprintf(`up{job="apiserver", instance=%q} == 1`, net.JoinHostPort(s.Host(i).Addr(), "6443")),
 			fmt.Sprintf(`up{job="kubelet", metrics_path="/metrics", node=%q} == 1`, s.Host(i).Name()),
 			fmt.Sprintf(`node_memory_working_set_bytes{metrics_path="/metrics/resource", node=%q}`, s.Host(i).Name()),
 			fmt.Sprintf(`container_memory_working_set_bytes{metrics_path="/metrics/cadvisor", node=%q}`, s.Host(i).Name()),
 		} {
-			cluster.Eventually(t, 2*time.Minute, "a scrape", func() error { return s.checkQueryHasSeries(want) })
+			testbed.Eventually(t, 2*time.Minute, "a scrape", func() error { return s.checkQueryHasSeries(want) })
 		}
 	}
 }
@@ -100,14 +100,14 @@ func (s exampleCluster) checkRuleSeriesExist(t *testing.T) {
 	}
 	for _, series := range slices.Sorted(maps.Keys(named)) {
 		t.Run(series, func(t *testing.T) {
-			cluster.Eventually(t, 40*time.Second, "the series of "+named[series], func() error { return s.checkQueryHasSeries(series) })
+			testbed.Eventually(t, 40*time.Second, "the series of "+named[series], func() error { return s.checkQueryHasSeries(series) })
 		})
 	}
 }
 
 // checkNoAlertsWhenIdle also rejects pending alerts, because they would fire later.
 func (s exampleCluster) checkNoAlertsWhenIdle(t *testing.T) {
-	cluster.Eventually(t, time.Minute, "rules that were evaluated, and are silent", func() error {
+	testbed.Eventually(t, time.Minute, "rules that were evaluated, and are silent", func() error {
 		rules, err := s.rules()
 		for _, r := range rules {
 			if r.Health != "ok" || r.State != "inactive" {
@@ -146,17 +146,17 @@ func (s exampleCluster) startFakeAlertmanager(t *testing.T, alert, node string) 
 
 func (s exampleCluster) checkAlertFiresWhenNodedStops(t *testing.T) {
 	// Avoid the host of Prometheus, whose noded must deliver the ConfigMap.
-	host := cluster.Hosts
+	host := testbed.Hosts
 	if s.Host(1).Run(t, "kubectl -n tripod-prometheus get pods -o 'jsonpath={.items[0].spec.nodeName}'") == s.Host(host).Name() {
 		host--
 	}
 	received := s.startFakeAlertmanager(t, "TripodNodeDown", s.Host(host).Name())
 	t.Cleanup(func() {
 		s.Host(host).Run(t, "systemctl start noded")
-		cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.CheckHealthy)
+		testbed.Eventually(t, 2*time.Minute, "the cluster is healthy", s.CheckHealthy)
 	})
 	s.Host(host).Run(t, "systemctl stop noded")
-	cluster.Eventually(t, 4*time.Minute, "the alert", func() error {
+	testbed.Eventually(t, 4*time.Minute, "the alert", func() error {
 		if !received.Load() {
 			return fmt.Errorf("got no alert for %s", s.Host(host).Name())
 		}

@@ -20,7 +20,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
@@ -136,7 +135,7 @@ func newTestNamespace(t *testing.T) testNamespace {
 			t.Log(journal)
 		}
 		bed.Kubectl(t, "delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--wait=false")
-		cluster.Eventually(t, 3*stepTimeout, "the pods are gone", func() error { // deleting 51 pods exceeds the timeout of one kubectl command
+		testbed.Eventually(t, 3*stepTimeout, "the pods are gone", func() error { // deleting 51 pods exceeds the timeout of one kubectl command
 			left, err := api.CoreV1().Pods(ns.Name).List(context.Background(), metav1.ListOptions{})
 			if err == nil && len(left.Items) > 0 {
 				err = fmt.Errorf("%d are left", len(left.Items))

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/fleet"
-	"github.com/tripod-cluster/tripod/test/harness/cluster"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
@@ -27,7 +26,7 @@ func copyChronyFromBundle(t *testing.T) {
 
 // The virtual machine is the only test host with a clock of its own, so only this test steps a clock.
 func TestClock_IsSetByJoinAndChrony(t *testing.T) {
-	for i := 1; i <= cluster.Hosts; i++ {
+	for i := 1; i <= testbed.Hosts; i++ {
 		t.Cleanup(func() {
 			bed.Host(i).Run(t, fleet.PurgeChronyScript)
 		})

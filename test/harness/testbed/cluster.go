@@ -1,7 +1,4 @@
-// Package cluster reaches a cluster that `make up` made, for tests and benchmarks: its hosts by the fleet script, its
-// API with client-go and kubectl. The machine's own network is never used: connections are opened inside the network
-// namespaces of the fleet.
-package cluster
+package testbed
 
 import (
 	"bytes"
@@ -12,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"testing"
 	"time"
 
 	"k8s.io/client-go/kubernetes"
@@ -19,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
@@ -28,7 +27,8 @@ const Hosts = 3
 // patience bounds every command, so that a hung one ends with what it said.
 const patience = 5 * time.Minute
 
-// Cluster is a fleet with a cluster on it. Methods may be called at the same time.
+// Cluster is a fleet with a cluster on it. It reaches the hosts with the fleet script, and the API with client-go and
+// kubectl, from inside the fleet's network namespaces. Methods may be called at the same time.
 type Cluster struct {
 	fleet.Fleet
 	State string // directory in which `make up` left the kubeconfig
@@ -45,7 +45,7 @@ func FromEnv() (Cluster, error) {
 		c.State = filepath.Join(fleet.Top(), ".tripod")
 	}
 	if _, err := os.Stat(c.Kubeconfig()); err != nil {
-		return c, fmt.Errorf("no cluster (%w): run `make up` first, or `make e2e` or `make bench`, which do", err)
+		return c, fmt.Errorf("no cluster (%w): run `make test-fleet` first", err)
 	}
 	return c, nil
 }
@@ -184,4 +184,10 @@ func (c Cluster) CheckMembers(peers, nodes int) error {
 		}
 	}
 	return nil
+}
+
+// Eventually polls until f returns nil. After the timeout it fails the test with the last error.
+func Eventually(t testing.TB, within time.Duration, what string, f func() error) {
+	t.Helper()
+	poll.UntilNoError(t, within, what, f, poll.Every(100*time.Millisecond))
 }
