@@ -22,7 +22,7 @@ import (
 )
 
 // crowd is how many clients or objects a test has: n, or more by the environment
-// (make overload).
+// (make suite NAME=overload-api).
 func crowd(t *testing.T, n int) int {
 	t.Helper()
 	v := os.Getenv("TRIPOD_OVERLOAD_FACTOR")
