@@ -17,7 +17,7 @@ func startSiteDNS(t *testing.T) string {
 	t.Cleanup(func() { _, _ = tryIn(2, "systemctl stop site-dns || true; rm -rf /var/tmp/site-dns") })
 	unpack := exec.CommandContext(t.Context(), "sh", "-ec", `"$0" in 2 cat /var/lib/dpkg/status >"$1/status"
 		export FETCH_RELEASE=$("$0" in 2 sed -n s/^VERSION_CODENAME=//p /etc/os-release)
-		"$(dirname "$0")/../../../packaging/fetch-debs" "$1/status" "$1" dnsmasq-base
+		"$(dirname "$0")/../../packaging/fetch-debs" "$1/status" "$1" dnsmasq-base
 		for deb in "$1"/*.deb; do dpkg-deb -x "$deb" "$1/site-dns"; done
 		tar -c -C "$1" site-dns | "$0" in 2 tar -x -C /var/tmp`, fleet.Script(), t.TempDir())
 	if out, err := unpack.CombinedOutput(); err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 func openSupply(dir string, s *store.Store) (*supply.Replicator, error) {
-	shelf, err := supply.OpenBlobStore(filepath.Join(dir, "blobs"), 1<<20)                                               
+	shelf, err := supply.OpenBlobStore(filepath.Join(dir, "blobs"), 1<<20)
 	return &supply.Replicator{Name: "first", Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)},
 		Log: slog.New(slog.DiscardHandler), Others: func() ([]supply.Peer, bool) { return nil, true }}, err
 }

@@ -24,7 +24,7 @@ func openPool(dir string, id *string) *images.Pool {
 func writeVolumes(ctx context.Context, dir string) error {
 	p := openPool(dir, new(string))
 	owner := disks.Owner{Cluster: "0b6f6e3c-0000-4000-8000-000000000001", Claim: "shop/data"}
-	for _, w := range []disks.VolumeSpec{{Name: "files", Size: volumeSize, FSType: "ext4", Owner: owner}, {Name: "raw", Size: volumeSize, Owner: owner}} { //nolint:staticcheck // Released trees have only this name.
+	for _, w := range []disks.VolumeSpec{{Name: "files", Size: volumeSize, FSType: "ext4", Owner: owner}, {Name: "raw", Size: volumeSize, Owner: owner}} {
 		if _, err := p.Create(ctx, w); err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func writeVolumes(ctx context.Context, dir string) error {
 	if _, err := p.Snap(ctx, "nightly", "raw"); err != nil {
 		return err
 	}
-	_, err = p.Create(ctx, disks.VolumeSpec{Name: "restored", Size: volumeSize, From: disks.Source{Snapshot: "nightly"}, Owner: owner}) //nolint:staticcheck // Released trees have only this name.
+	_, err = p.Create(ctx, disks.VolumeSpec{Name: "restored", Size: volumeSize, From: disks.Source{Snapshot: "nightly"}, Owner: owner})
 	return err
 }
 
