@@ -83,7 +83,7 @@ func (l *ledger) write(ps []*proc, round int, stop chan struct{}) *sync.WaitGrou
 
 // Power cuts under load, of one peer or of all at once: the process is killed, and its files are put back to what was
 // synced, with what luck left of the rest. Now and then a directory is gone after that, or an older one is put back. No write that was acknowledged is lost, the revision never goes back, and
-// all peers hold the same bytes. `make powercuts` does a hundred.
+// all peers hold the same bytes. `make suite NAME=powercuts` does a hundred.
 func TestPowerCuts(t *testing.T) {
 	cuts := 5
 	if s := os.Getenv("RAFTFSM_CUTS"); s != "" {

@@ -3,6 +3,6 @@
 // about rules, so that it is the same for every backend.
 //
 // It runs in both families: modes nftables and iptables on this machine's kernel, and every mode inside test/harness/guest's
-// kernel ("make guest"), which has IPVS and SCTP for sure. TRIPOD_FLOW_MODES (names separated by commas) overrides; a mode
+// kernel ("make suite NAME=guest"), which has IPVS and SCTP for sure. TRIPOD_FLOW_MODES (names separated by commas) overrides; a mode
 // that the kernel cannot have fails.
 package flow

@@ -38,7 +38,7 @@ func destinations(t *testing.T, s *dataplane.Service) map[string]int {
 // Only IPVS drains: iptables' connections live in connection tracking alone.
 func TestDraining(t *testing.T) {
 	if !slices.Contains(modesToRun(), modes.IPVS) {
-		// Nothing of this machine's kernel to test: "make guest" runs this test for sure.
+		// Nothing of this machine's kernel to test: "make suite NAME=guest" runs this test for sure.
 		if os.Getenv("TRIPOD_GUEST") != "" {
 			t.Fatal("the guest runs without mode ipvs")
 		}

@@ -24,7 +24,7 @@ import (
 func startBackend(t *testing.T, services ...*dataplane.Service) *Backend {
 	t.Helper()
 	if !Present() && os.Getenv("TRIPOD_GUEST") == "" {
-		t.Skip("this kernel has no IPVS; make guest runs this test")
+		t.Skip("this kernel has no IPVS; make suite NAME=guest runs this test")
 	}
 	b, err := New(Config{})
 	must(t, err)

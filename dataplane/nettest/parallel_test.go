@@ -28,7 +28,7 @@ func TestParallelProcess_OwnNamespace(t *testing.T) {
 				t.Error("outcome is fail")
 			case "skip":
 				// Only TestParallelProcess_ReportsTheOutcome sets this, to check that a skip is reported.
-				// In make unit, the outcome is "pass" and nothing is skipped.
+				// In make suite NAME=unit, the outcome is "pass" and nothing is skipped.
 				t.Skip("outcome is skip")
 			}
 		})

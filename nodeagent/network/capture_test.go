@@ -161,7 +161,7 @@ func proxyModes(t *testing.T) (usable []string) {
 		if err := modes.Usable(mode); err == nil || os.Getenv("TRIPOD_GUEST") != "" {
 			usable = append(usable, mode)
 		} else {
-			t.Logf("only `make guest` tests mode %s: %v", mode, err)
+			t.Logf("only `make suite NAME=guest` tests mode %s: %v", mode, err)
 		}
 	}
 	return usable

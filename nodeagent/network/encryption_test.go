@@ -20,7 +20,7 @@ import (
 func newWireGuardSite(t *testing.T, order []family, mode VXLANMode) *site {
 	t.Helper()
 	if !wireguard.Available() && os.Getenv("TRIPOD_GUEST") == "" {
-		t.Skip("this kernel has no WireGuard: run `make guest`")
+		t.Skip("this kernel has no WireGuard: run `make suite NAME=guest`")
 	}
 	return siteConfig{podFamilies: order, hostFamilies: order, vxlan: mode, beforeFirstSync: func(h *host) { h.checkSources = true }}.buildSite(t)
 }

@@ -215,7 +215,7 @@ func TestMaintenance_ReservesDiscardedBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := must[*os.File](t)(os.Open(dir))
-	// make unit runs this step on a loop device over a file in the temporary directory. That supports discard
+	// make suite NAME=unit runs this step on a loop device over a file in the temporary directory. That supports discard
 	// wherever the directory's file system can punch holes, as ext4 in CI does.
 	t.Run("trim", func(t *testing.T) {
 		if err := trim(d); errors.Is(err, unix.EOPNOTSUPP) {

@@ -40,7 +40,7 @@ func forEachVolumeGroup(t *testing.T, test func(t *testing.T, thick, thin *Pool)
 	})
 	t.Run("Kernel", func(t *testing.T) {
 		if os.Getenv("TRIPOD_GUEST") == "" {
-			t.Skip("a real volume group would be visible to the whole machine: run `make guest-storage`")
+			t.Skip("a real volume group would be visible to the whole machine: run `make suite NAME=guest-storage`")
 		}
 		createRealVolumeGroup(t)
 		test(t, New(thickConfig), New(thinConfig))

@@ -1,5 +1,5 @@
 // Package property runs a property on generated inputs: a few fixed ones by default, and more on request.
-// `make properties` makes that request for the tests whose names begin with TestProperty_.
+// `make suite NAME=properties` makes that request for the tests whose names begin with TestProperty_.
 package property
 
 import (

@@ -62,7 +62,7 @@ user u roles { r } level s0 range s0 - s0:c0.c3;
 	}
 }
 
-// The label is expected only on a host with SELinux. `make guest-storage` also runs this test on one.
+// The label is expected only on a host with SELinux. `make suite NAME=guest-storage` also runs this test on one.
 func TestSELinux_MountsWithTheLabelOfThePod(t *testing.T) {
 	_, err := os.Stat("/sys/fs/selinux")
 	hasSELinux := err == nil && os.Getenv("TRIPOD_GUEST") != ""

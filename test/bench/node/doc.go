@@ -1,7 +1,7 @@
 // Package node benchmarks noded against upstream's kubelet and kube-proxy in one cluster. One host of `make up`
 // keeps noded. On another, the kubelet and kube-proxy replace it, with the same certificate, containerd, pod network
-// and image. Both hosts are drained first, and their agents and containerd are restarted. `make bench-node` writes
-// node.json, and PART=pods selects one part. `make e2e` runs a smoke test with a few pods on noded only, and asserts no
+// and image. Both hosts are drained first, and their agents and containerd are restarted. `make bench NAME=node` writes
+// node.json, and PART=pods selects one part. `make suite NAME=e2e` runs a smoke test with a few pods on noded only, and asserts no
 // figure.
 //
 // The kubelet uses its defaults, except for cgroup v1 where this machine has it and the evictionHard of

@@ -107,7 +107,7 @@ func copyBinaryToHost(t *testing.T, host int, program string) {
 	t.Helper()
 	f, err := os.Open(filepath.Join(bed.State, "plane", program))
 	if err != nil {
-		t.Fatalf("%v: make bench-node builds it", err)
+		t.Fatalf("%v: make bench NAME=node builds it", err)
 	}
 	defer f.Close()
 	writeHostFile(t, host, kubeletInstallDir+"/"+program, "755", f)

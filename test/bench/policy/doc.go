@@ -1,5 +1,5 @@
 // Package policy benchmarks NetworkPolicy enforcement. The engine is noded's policy code without the rest of
-// noded. It runs as a process in the test's network namespace, against a real controld. `make bench-dataplane` writes
+// noded. It runs as a process in the test's network namespace, against a real controld. `make bench NAME=dataplane` writes
 // policies.json. A plain go test is a smoke test and asserts no figure.
 //
 // The cluster has 100 applications in 10 namespaces, with a pod of each on every node. Each policy selects one

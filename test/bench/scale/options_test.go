@@ -22,7 +22,7 @@ const (
 	upstreamNodes = 1000
 )
 
-// options are the variables of `make bench-scale`.
+// options are the variables of `make bench NAME=scale`.
 type options struct {
 	sides, parts []string
 	sizes        []int

@@ -1,4 +1,4 @@
-// Package scalereport stores the results of `make bench-scale` and formats them as Markdown tables, for the terminal and
+// Package scalereport stores the results of `make bench NAME=scale` and formats them as Markdown tables, for the terminal and
 // for docs/benchmarks/scale.md.
 package scalereport
 

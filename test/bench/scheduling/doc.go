@@ -1,6 +1,6 @@
 // Package scheduling measures our scheduler beside kube-scheduler: each runs as a process of its own against the same
-// API server (a controld), with the same hollow nodes, in turn, with every default but the limits of its client. `make
-// bench-scheduling` runs it and writes scheduling.json; one part alone: make bench-scheduling PART=plain (growth, plain,
+// API server (a controld), with the same hollow nodes, in turn, with every default but the limits of its client.
+// `make bench NAME=scheduling` runs it and writes scheduling.json; one part alone: make bench NAME=scheduling PART=plain (growth, plain,
 // spread, antiaffinity, preferred, shapes, preemption, churn). A plain go test runs ours with a few pods of each part, to
 // know that it works, and asserts no figure; of upstream it builds and runs nothing.
 //

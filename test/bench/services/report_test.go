@@ -106,7 +106,7 @@ func (r report) tables() (all []table) {
 		if mode == modes.IPVS {
 			title, where = "Service rules in IPVS mode, emulated", "in a QEMU guest with one CPU and a clock that counts instructions"
 		}
-		source := "Written by one run of `make bench-dataplane PART=services` " + where + "."
+		source := "Written by one run of `make bench NAME=dataplane PART=services` " + where + "."
 		kubeProxy := table{file: "services-" + mode, Title: title, Other: "kube-proxy", Source: source}
 		legacy := table{file: "services-" + mode + "-legacy", Title: title, Other: "kube-proxy with iptables-legacy", Source: source}
 		nftables := table{file: "services-" + mode + "-vs-nftables", Title: title, Other: "Tripod in nftables mode", Source: source}

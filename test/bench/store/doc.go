@@ -1,6 +1,6 @@
 // Package store measures the store beside etcd 3.7: three processes each on loopback, on the same disk, with fsync,
 // both clusters up at the same time and driven in turn by the same clients, so that what else the machine does meets
-// both. `make bench-store` runs it and writes store.json; one part alone: make bench-store PART=puts. A plain go test runs a
+// both. `make bench NAME=store` runs it and writes store.json; one part alone: make bench NAME=store PART=puts. A plain go test runs a
 // few hundred operations of each part, to know that they work, and asserts no figure.
 //
 // Ours is test/tools/etcdserver, which is store, raftfsm and etcdapi with etcd's flags; the peer is etcd's own server at the

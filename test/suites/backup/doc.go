@@ -1,5 +1,5 @@
 // Package backup tests `controld backup` with a directory, an OpenSSH server and a MinIO server as destinations.
-// `make site-backup-test` runs it.
+// `make suite NAME=backup` runs it.
 //
 // Each step is a subtest that sets up what it needs, so it can be repeated alone with KEEP=1 REUSE=1 RUN=step. The
 // exceptions are the steps whose names start with site, which build on each other. site-restore switches the first

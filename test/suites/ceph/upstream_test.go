@@ -8,7 +8,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
-// runUpstream runs upstream's tests of CSI drivers for one class. FOCUS, SKIP, PROCS and RESUME apply as in `make upstream`.
+// runUpstream runs upstream's tests of CSI drivers for one class. FOCUS, SKIP, PROCS and RESUME apply as in `make suite NAME=upstream`.
 func runUpstream(t *testing.T, class, defaultFocus string, flags ...string) {
 	t.Helper()
 	testbed.Must(t, bed.Stream(t.Context(), `cp -rlf .tripod/images/conformance "$TRIPOD_STATE/images"

@@ -57,7 +57,7 @@ func runAndReport(ctx context.Context, d *driver.Driver, s schedule.Schedule) (e
 		driver.Logf("seed %d passed, with %s", s.Seed, summary)
 		return err
 	}
-	driver.Logf("seed %d failed while %v\n%sreplay it with: make chaos SCHEDULE=%s", s.Seed, failure, summary, schedulePath)
+	driver.Logf("seed %d failed while %v\n%sreplay it with: make suite NAME=chaos SCHEDULE=%s", s.Seed, failure, summary, schedulePath)
 	return errors.Join(fmt.Errorf("seed %d failed; the journals are in %s", s.Seed, dir), err, collectDiagnostics(d, dir))
 }
 

@@ -15,8 +15,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/tripod-cluster/tripod/packaging/goenv"
 )
 
 const module = "github.com/tripod-cluster/tripod/"
@@ -78,7 +76,7 @@ func loadTree(root, scratch string) (*sourceTree, error) {
 // goCommand runs the go tool with the settings of `make build`, so that the two share their compiled packages.
 func (t *sourceTree) goCommand(args ...string) ([]byte, error) {
 	c := exec.Command("go", args...)
-	c.Dir, c.Env = t.root, append(os.Environ(), goenv.Variables()...)
+	c.Dir, c.Env = t.root, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false")
 	var stderr bytes.Buffer
 	c.Stderr = &stderr
 	out, err := c.Output()

@@ -66,7 +66,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	}
 	for name, value := range map[string]*string{"-bin": &o.bin, "-images": &o.images, "-kubectl": &o.kubectl, "-out": &o.out} {
 		if *value == "" {
-			return false, fmt.Errorf("%s is missing; make conformance gives all flags", name)
+			return false, fmt.Errorf("%s is missing; make suite NAME=conformance gives all flags", name)
 		}
 		if *value, err = filepath.Abs(*value); err != nil {
 			return false, err

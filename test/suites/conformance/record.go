@@ -19,7 +19,7 @@ const recordFile = "zz_upstream.txt"
 // These states appear only in recordFile.
 const (
 	neverRun      state = "-"           // has not run
-	inConformance state = "conformance" // run by make conformance and checked against expected.txt
+	inConformance state = "conformance" // run by make suite NAME=conformance and checked against expected.txt
 )
 
 // stateByTestName maps each test name in recordFile to its state.
@@ -92,7 +92,7 @@ func (r stateByTestName) merge(all []string, run records) stateByTestName {
 // write writes what parseRecord reads, in order of the names.
 func (r stateByTestName) write(path string) error {
 	var b strings.Builder
-	b.WriteString("# How upstream's tests beyond conformance ended the last time that each ran. Written by make upstream.\n")
+	b.WriteString("# How upstream's tests beyond conformance ended the last time that each ran. Written by make suite NAME=upstream.\n")
 	names := make([]string, 0, len(r))
 	for name := range r {
 		names = append(names, name)

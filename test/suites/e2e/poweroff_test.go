@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// This fleet is shared, so the hosts stay on. `make poweroff-test` powers a site off.
+// This fleet is shared, so the hosts stay on. `make suite NAME=poweroff` powers a site off.
 func TestPoweroff_DryRunAndCancelReachEveryHost(t *testing.T) {
 	plan, err := tryIn(2, "controld poweroff --dry-run")
 	peers := regexp.MustCompile(`(?m)^peers +3m45s +` + cluster.Host(1) + ", " + cluster.Host(2) + ", " + cluster.Host(3))

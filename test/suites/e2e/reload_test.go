@@ -27,7 +27,7 @@ func hello(t *testing.T, i int) []route {
 // TestReload: `systemctl reload noded` takes up the configuration file. What cannot be taken up changes nothing and is
 // named in the journal, with its reason; the application answers throughout, and noded is not restarted. That a mode
 // which the kernel can have is switched to, and leaves nothing of the old one, is cmd/noded's own test, which
-// `make guest` runs on a kernel that has IPVS; here it is seen too where the hosts' kernel has it.
+// `make suite NAME=guest` runs on a kernel that has IPVS; here it is seen too where the hosts' kernel has it.
 func TestReload(t *testing.T) {
 	const i = 3
 	reserveHost(t, i)

@@ -23,7 +23,7 @@ type runtimeHost struct {
 }
 
 // A node supports the features of its containerd version and explains how to get the others. With RUNTIMES="1.7 2"
-// (make runtimes), the spare host is upgraded from Debian's containerd to each version in turn while pods run.
+// (make suite NAME=runtimes), the spare host is upgraded from Debian's containerd to each version in turn while pods run.
 func TestContainerd_FeaturesByVersion(t *testing.T) {
 	upgrades := strings.Fields(os.Getenv("RUNTIMES"))
 	h := runtimeHost{hostIndex: 2}

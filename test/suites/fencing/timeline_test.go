@@ -110,7 +110,7 @@ func (l *timeline) waitFor(t *testing.T, event string) {
 	})
 }
 
-// print logs the events with their times since the fault. `make fencing-test` shows the lines that start with "measured:".
+// print logs the events with their times since the fault. `make suite NAME=fencing` shows the lines that start with "measured:".
 func (l *timeline) print(t *testing.T, fault time.Time) {
 	events := l.snapshot()
 	t.Logf("measured: %s, at %s", t.Name(), fault.Format("15:04:05.000"))

@@ -24,7 +24,7 @@
 //
 // # Running it
 //
-// `go test` runs a few histories. `make linearizability TIME=30m` goes on for that
+// `go test` runs a few histories. `make suite NAME=linearizability TIME=30m` goes on for that
 // long, prints histories, operations, faults by kind and violations, and fails on any
 // violation. What a violation was found in is kept: the seed, each client's operations and
 // watches, the servers' files and logs, and porcupine's picture of it.

@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	longFor     = flag.Duration("time", 0, "how long TestLong goes on (make linearizability TIME=30m)")
+	longFor     = flag.Duration("time", 0, "how long TestLong goes on (make suite NAME=linearizability TIME=30m)")
 	seedFlag    = flag.Uint64("seed", 0, "seed of the first history; 0 takes the time of day in TestLong, and a fixed seed in TestLinearizability")
 	only        = flag.String("faults", "", "comma-separated kinds of faults to inject; all when empty")
 	loadFlag    = flag.String("load", "", "the kind of traffic; each in turn when empty")

@@ -1,2 +1,2 @@
-// Package memorylimit floods a controld that a cgroup limits to 1 GiB. `make memory-limit` runs its tests.
+// Package memorylimit floods a controld that a cgroup limits to 1 GiB. `make suite NAME=memory-limit` runs its tests.
 package memorylimit

@@ -50,7 +50,7 @@ type limitedPeer struct {
 
 func startLimitedPeer(t *testing.T) limitedPeer {
 	if !enabled {
-		t.Skip("run `make memory-limit`")
+		t.Skip("run `make suite NAME=memory-limit`")
 	}
 	p := plane.Ours(t, 1)
 	p.LimitMemory(t, 0, 1<<30)

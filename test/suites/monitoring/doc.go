@@ -1,5 +1,5 @@
 // Package monitoring tests examples/kube-prometheus-stack with a real Prometheus, which scrapes three peers with a
-// read-only token through a rolling restart. Run it with `make monitoring-test`.
+// read-only token through a rolling restart. Run it with `make suite NAME=monitoring`.
 //
 // Prometheus is conda-forge's, because Debian's lacks Kubernetes discovery. PROMETHEUS=FILE selects another static
 // build. The Prometheus operator, Grafana and the exporters do not run. The test writes the scrape jobs that the

@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 
 func TestOverload_MarksOnlyDeadNodesAndRecovers(t *testing.T) {
 	if *nodeCount == 0 {
-		t.Skip("`make overload` runs this test")
+		t.Skip("`make suite NAME=overload` runs this test")
 	}
 	c := startCluster(t, *nodeCount)
 	t.Run("RefusedWrites", c.testRefusedWrites)

@@ -1,3 +1,3 @@
 // Package poweroff tests `controld poweroff` and the power-on on a fleet of four hosts with simulated BMCs. Run it with
-// `make poweroff-test`.
+// `make suite NAME=poweroff`.
 package poweroff

@@ -1,3 +1,3 @@
 // Package releases tests a cluster whose hosts run different Debian releases, and the upgrade of a host from one release
-// to the next. `make releases-test` runs it, and -short omits the upgrade.
+// to the next. `make suite NAME=releases` runs it, and -short omits the upgrade.
 package releases

@@ -1,5 +1,5 @@
 // Package site tests an air-gapped installation. The hosts start bare and have no access to this machine's files. The
-// first host gets a bundle, and everything else comes from the cluster's supply and upgrades. `make site` runs the
+// first host gets a bundle, and everything else comes from the cluster's supply and upgrades. `make suite NAME=site` runs the
 // tests on a separate fleet and removes it afterwards.
 //
 // The cluster starts with the packages of an earlier commit. The variable EARLIER selects the commit. With
@@ -10,7 +10,7 @@
 // measured for writes through the virtual IP, new external connections to a LoadBalancer IP, and cluster DNS lookups on
 // each node.
 //
-// With -pulls (`make bench-supply`), ten nodes each start a pod with an incompressible 200 MB image, first from the
+// With -pulls (`make bench NAME=supply`), ten nodes each start a pod with an incompressible 200 MB image, first from the
 // supply and then from Debian's docker-registry on an eleventh host. Every link is limited to 100 Mbit/s in each
 // direction, so that the network is the bottleneck and not this machine's CPUs. The time is measured until all pods
 // run, and the bytes come from the link counters.

@@ -1,2 +1,2 @@
-// Package updates tests update bundles on one fleet host, and measures their size. `make updates-test` runs it.
+// Package updates tests update bundles on one fleet host, and measures their size. `make suite NAME=updates` runs it.
 package updates

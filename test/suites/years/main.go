@@ -28,7 +28,7 @@ var (
 func main() {
 	flag.Parse()
 	if os.Getenv("TRIPOD_HOST") != "years" {
-		fmt.Fprintln(os.Stderr, "years needs a host of its own: run it by make years")
+		fmt.Fprintln(os.Stderr, "years needs a host of its own: run it by make suite NAME=years")
 		os.Exit(2)
 	}
 	if err := simulate(*steps, *days, *timeout, *keepGoing); err != nil {

@@ -58,7 +58,7 @@ func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
 func TestHandler_ShutsDownFleetHost(t *testing.T) {
 	bootID := os.Getenv("TRIPOD_SHUTDOWN_BOOT_ID")
 	if bootID == "" {
-		t.Skip("run `make autoscaling-test`")
+		t.Skip("run `make suite NAME=autoscaling`")
 	}
 	if container, err := os.ReadFile("/run/systemd/container"); err != nil || strings.TrimSpace(string(container)) != "fleet" {
 		t.Fatalf("got the container type %q, %v, want a fleet host", container, err)
