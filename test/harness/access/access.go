@@ -46,7 +46,7 @@ type Listener struct {
 	// Table selects the socket's rows in the route table, from which AllRoutes derives the responses.
 	Table hostapi.Listener
 	// Routes lists what is not in the route table, and the rows that need another request or response than the derived
-	// one. They are grouped by the top-level folder of the source that declares them, or by Undeclared.
+	// one. They are grouped by the component that serves them (see componentOf in test/suites/compat), or by Undeclared.
 	Routes map[string][]Route
 }
 

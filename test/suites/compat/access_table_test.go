@@ -21,19 +21,19 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 			return false
 		}
 		// The images, the examples and `controld scheduler`, which runs only on request, are not part of the daemons.
-		return !strings.HasPrefix(p.path(), "images/") && !strings.HasPrefix(p.path(), "examples/") && p.path() != "scheduling/standalone" &&
-			(slices.Contains(p.Imports, "net/http") || p.path() == "controlplane" || p.path() == "noded")
+		return !strings.HasPrefix(p.path(), "packaging/") && !strings.HasPrefix(p.path(), "examples/") && p.path() != "scheduling/standalone" &&
+			(slices.Contains(p.Imports, "net/http") || p.path() == "cmd/controld/daemon" || p.path() == "cmd/noded/daemon")
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	inSource, inTable, anyFolder := features{}, features{}, map[string]bool{}
+	inSource, inTable, anyComponent := features{}, features{}, map[string]bool{}
 	for _, listener := range access.Listeners {
-		for folder, routes := range listener.Routes {
+		for component, routes := range listener.Routes {
 			for _, route := range routes {
-				if folder != access.Undeclared {
-					inTable.add(folder, "%s", route.Pattern)
-					anyFolder[access.PathOf(route.Pattern)] = true
+				if component != access.Undeclared {
+					inTable.add(component, "%s", route.Pattern)
+					anyComponent[access.PathOf(route.Pattern)] = true
 				}
 			}
 		}
@@ -42,19 +42,19 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 	inRouteTable := features{}
 	for row := range tableRoutes() {
 		inRouteTable.add(row.section, "%s", access.PathOf(row.text))
-		anyFolder[access.PathOf(row.text)] = true
+		anyComponent[access.PathOf(row.text)] = true
 	}
 	hasRow := func(f feature) bool { return inRouteTable[feature{f.section, access.PathOf(f.text)}] }
 	for _, p := range packages {
-		folder, _, _ := strings.Cut(p.path(), "/")
+		component := componentOf(p.path())
 		for _, pattern := range slices.Concat(routePatterns(p), comparedPaths(p)) {
-			inSource.add(folder, "%s", pattern)
+			inSource.add(component, "%s", pattern)
 		}
 		// This finds Tripod's own paths however they are dispatched.
 		p.inspect(func(n ast.Node) {
 			if literal, ok := n.(*ast.BasicLit); ok {
-				if path := constantString(p, literal); strings.HasPrefix(path, "/tripod/v1/") && !anyFolder[path] {
-					inSource.add(folder, "%s", path)
+				if path := constantString(p, literal); strings.HasPrefix(path, "/tripod/v1/") && !anyComponent[path] {
+					inSource.add(component, "%s", path)
 				}
 			}
 		})

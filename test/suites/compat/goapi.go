@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"go/constant"
 	"go/types"
@@ -11,16 +10,13 @@ import (
 	"strings"
 )
 
-// listGoAPIFeatures lists the exported declarations of every importable package. The lines are chosen so that one disappears
+// listGoAPIFeatures lists the exported declarations of the public packages. The lines are chosen so that one disappears
 // on the changes that golang.org/x/exp/apidiff calls incompatible. That tool itself is not used because it needs
 // the release's source or its binary export data.
 func listGoAPIFeatures(tree *sourceTree, released features) (features, error) {
 	var packages []*types.Package
-	for _, p := range tree.packages {
-		if p.Name == "main" || isInternal(p.ImportPath) {
-			continue
-		}
-		imported, err := tree.importer.Import(p.ImportPath)
+	for _, path := range publicPackages {
+		imported, err := tree.importer.Import(module + path)
 		if err != nil {
 			return nil, err
 		}
@@ -64,13 +60,6 @@ func releasedTypeNames(packages []*types.Package, released features) map[*types.
 	return names
 }
 
-// movedInternalTypes has the released names of the internal types that have moved to another package. Other modules can
-// use their fields and methods, but cannot name them, so a move breaks no program.
-var movedInternalTypes = map[string]string{
-	"health.Report": "preflight.Report",
-	"health.Result": "preflight.Result",
-}
-
 // isInternal reports whether a package belongs to this module and cannot be imported by other modules.
 func isInternal(importPath string) bool {
 	return strings.HasPrefix(importPath, module) && slices.Contains(strings.Split(importPath, "/"), "internal")
@@ -111,9 +100,6 @@ func (w *apiWriter) writeDeclaration(o types.Object) {
 // It returns "" for limits, timeouts, format numbers and long texts, which may change.
 func constantValue(c *types.Const) string {
 	const longestName = 100
-	if name := c.Pkg().Name() + "." + c.Name(); name == "apiserver.DefaultVersion" || name == "node.Version" {
-		return "" // These constants report the Kubernetes version in go.mod.
-	}
 	named, _ := types.Unalias(c.Type()).(*types.Named)
 	isEnum := named != nil && named.Obj().Pkg() == c.Pkg()
 	if text := c.Val().ExactString(); (isEnum || c.Val().Kind() == constant.String) && len(text) <= longestName {
@@ -256,8 +242,7 @@ func (w *apiWriter) typeName(t *types.Named) string {
 	case !o.Exported():
 		name = "unexported"
 	case isInternal(o.Pkg().Path()): // Other programs cannot name the package, so it may move to another folder.
-		name = o.Pkg().Name() + "." + name
-		name = "internal/" + cmp.Or(movedInternalTypes[name], name)
+		name = "internal/" + o.Pkg().Name() + "." + name
 	case o.Pkg() != w.pkg:
 		name = shortImportPath(o.Pkg()) + "." + name
 	}

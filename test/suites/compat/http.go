@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// listHTTPRouteFeatures lists the route table and the patterns that the daemons register outside it, by top-level folder.
+// listHTTPRouteFeatures lists the route table and the patterns that the daemons register outside it, by component.
 func listHTTPRouteFeatures(tree *sourceTree, _ features) (features, error) {
 	packages, err := tree.typeCheck(func(p *sourcePackage) bool { return p.Name != "main" && slices.Contains(p.Imports, "net/http") })
 	if err != nil {
@@ -15,12 +15,29 @@ func listHTTPRouteFeatures(tree *sourceTree, _ features) (features, error) {
 	}
 	out := tableRoutes()
 	for _, p := range packages {
-		folder, _, _ := strings.Cut(p.path(), "/")
 		for _, pattern := range routePatterns(p) {
-			out.add(folder, "%s", pattern)
+			out.add(componentOf(p.path()), "%s", pattern)
 		}
 	}
 	return out, nil
+}
+
+// componentOf names the part of a daemon that serves a package's routes. The recorded routes and the access table are
+// grouped by it, so that equal patterns on different ports stay apart, and a package can move.
+func componentOf(packagePath string) string {
+	folders := strings.Split(packagePath, "/")
+	isIn := func(folder string) bool { return strings.HasPrefix(packagePath+"/", folder+"/") }
+	switch {
+	case isIn("controlplane/apiserver"):
+		return "apiserver"
+	case isIn("features/supply"), isIn("features/disks"):
+		return folders[1]
+	case isIn("cmd/noded"), isIn("features") && slices.Contains(folders, "node"):
+		return "noded"
+	case isIn("cmd/controld"), isIn("features"):
+		return "controlplane"
+	}
+	return folders[0]
 }
 
 // routePatterns returns the patterns of a package's http.ServeMux calls and the keys of its maps of http.Handler.

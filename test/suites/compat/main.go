@@ -12,10 +12,8 @@ package main
 
 import (
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 )
 
 // A compatibilitySurface is one kind of thing that a release offers. It is recorded in the file NAME.txt.
@@ -39,11 +37,6 @@ var surfaces = []compatibilitySurface{
 
 // publicPackages are the Go packages that the manual offers to other programs.
 var publicPackages = []string{"etcdapi", "raftfsm", "scheduling", "store"}
-
-// isPromised reports whether a feature must stay. The other Go packages may change.
-func (s compatibilitySurface) isPromised(f feature) bool {
-	return s.name != "go-api" || slices.Contains(publicPackages, f.section)
-}
 
 func main() {
 	if len(os.Args) != 3 {
@@ -74,7 +67,6 @@ func recordReleaseFeatures(source, output string) error {
 		if err != nil {
 			return fmt.Errorf("list %s: %w", s.name, err)
 		}
-		maps.DeleteFunc(found, func(f feature, _ bool) bool { return !s.isPromised(f) })
 		if err := os.WriteFile(filepath.Join(output, s.name+".txt"), []byte(found.String()), 0o644); err != nil {
 			return err
 		}

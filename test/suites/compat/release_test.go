@@ -22,9 +22,6 @@ func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
 	tree := currentTree(t)
 	for _, release := range releases {
 		for _, s := range surfaces {
-			if release.Name() == "5edfa3c" && s.name == "stored-fields" { // They are recorded from the next release on.
-				continue
-			}
 			t.Run(release.Name()+"/"+s.name, func(t *testing.T) {
 				released := readFeatures(t, filepath.Join("testdata", release.Name(), s.name+".txt"))
 				current, err := s.listFeatures(tree, released)
@@ -32,9 +29,7 @@ func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, f := range released.missingFrom(current) {
-					if s.isPromised(f) {
-						t.Errorf("removed or changed since the release: %s%s", f, featuresWithSameName(f, current))
-					}
+					t.Errorf("removed or changed since the release: %s%s", f, featuresWithSameName(f, current))
 				}
 			})
 		}

@@ -22,17 +22,17 @@ var splitPatterns = map[feature][]string{
 	{"noded", "POST /operations/doctor/"}: {"POST /operations/doctor/start"},
 }
 
-// tableRoutes returns the patterns of the route table that is linked into this program, by the folder that serves them.
+// tableRoutes returns the patterns of the route table that is linked into this program, by the component that serves them.
 func tableRoutes() features {
 	out := features{}
 	for _, row := range hostapi.Table(^hostapi.Listener(0)) {
-		folder := "noded"
+		component := "noded"
 		if name, ok := strings.CutPrefix(row.Path, "/tripod/v1/supply/"); ok && name != "" {
-			folder = "supply"
+			component = "supply"
 		} else if row.Listener&(hostapi.AdminSocket|hostapi.PeerAPI) != 0 {
-			folder = "controlplane"
+			component = "controlplane"
 		}
-		out.add(folder, "%s", row.Pattern())
+		out.add(component, "%s", row.Pattern())
 	}
 	for released, rows := range splitPatterns {
 		if !slices.ContainsFunc(rows, func(row string) bool { return !out[feature{released.section, row}] }) {

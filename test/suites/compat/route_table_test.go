@@ -17,7 +17,7 @@ var clientOnlyRows = []string{"nodeagent/internal/podfence.peerStatusRoute"}
 func TestRouteTable_EveryRowHasAHandler(t *testing.T) {
 	const api = module + "internal/hostapi"
 	packages, err := currentTree(t).typeCheck(func(p *sourcePackage) bool {
-		isFeature := slices.ContainsFunc(p.Imports, func(path string) bool { return strings.HasSuffix(path, "/internal/feature") })
+		isFeature := slices.ContainsFunc(p.Imports, func(path string) bool { return strings.HasSuffix(path, "/feature") })
 		return isFeature || slices.Contains(p.Imports, api)
 	})
 	if err != nil {

@@ -85,13 +85,6 @@ func TestGoAPI_IgnoresOnlyTheFolderOfInternalTypes(t *testing.T) {
 	}
 }
 
-func TestGoAPI_UsesTheReleasedNameOfAMovedInternalType(t *testing.T) {
-	name := types.NewTypeName(token.NoPos, types.NewPackage(module+"api/health", "health"), "Report", nil)
-	if got, want := new(apiWriter).typeName(types.NewNamed(name, types.Typ[types.Int], nil)), "internal/preflight.Report"; got != want {
-		t.Errorf("got the type name %s, want %s", got, want)
-	}
-}
-
 func TestJSONFields_FollowEncodingJSON(t *testing.T) {
 	_, p := typeCheckSource(t, strings.ReplaceAll(`
 type T struct {

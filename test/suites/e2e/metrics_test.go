@@ -18,15 +18,16 @@ import (
 // daemonMetric matches the metrics that describe the daemons. Those of pods are in TestMetrics_DashboardSeries.
 var daemonMetric = regexp.MustCompile(`(?m)^(controld|noded|scheduler|tripod)_\w+$`)
 
-// conditionalMetric matches the metrics that have no series before a snapshot is due, a controller has failed, or a
-// BGPPeer exists.
-var conditionalMetric = regexp.MustCompile(`^(controld_snapshot_|tripod_bgp_|tripod_controller_(panics|restarts|reconcile_errors|reconcile_timeouts)_total$)`)
+// conditionalMetric matches the metrics that have no series before a snapshot is due, a controller has failed, a
+// BGPPeer or a Machine exists, or backups or fencing are enabled.
+var conditionalMetric = regexp.MustCompile(`^(controld_(snapshot|backup|fencing)_|controld_node_switched_off$|noded_fencing_|tripod_bgp_|` +
+	`tripod_controller_(panics|restarts|reconcile_errors|reconcile_timeouts)_total$)`)
 
 // TestMetrics_ReleasedNamesAreServed complements test/suites/compat, which finds a metric in the source even if no daemon
 // registers it.
 func TestMetrics_ReleasedNamesAreServed(t *testing.T) {
 	parallel(t)
-	recorded, err := os.ReadFile(filepath.Join(fleet.Top(), "test/suites/compat/testdata/5edfa3c/metrics.txt"))
+	recorded, err := os.ReadFile(filepath.Join(fleet.Top(), "test/suites/compat/testdata/07cc3d6/metrics.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
