@@ -9,11 +9,10 @@ import (
 
 func TestNodedPostrm_StopsTheFencingAgentWhenItsProgramIsRemoved(t *testing.T) {
 	for name, c := range map[string]struct {
-		action, commands, tables         string
+		action, tables                   string
 		wantStop, wantState, wantWarning bool
 	}{
-		"upgrade":                {action: "upgrade", commands: "  fencing  Inspect", wantState: true},
-		"downgrade":              {action: "upgrade", commands: "  status  Show", wantStop: true},
+		"upgrade":                {action: "upgrade", wantState: true},
 		"removal":                {action: "remove", wantStop: true},
 		"removal, lease is kept": {action: "remove", tables: "table inet tripod_fencing", wantStop: true, wantState: true, wantWarning: true},
 	} {
@@ -21,8 +20,8 @@ func TestNodedPostrm_StopsTheFencingAgentWhenItsProgramIsRemoved(t *testing.T) {
 		for _, dir := range []string{"/run/systemd/system", "/run/noded", "/run/noded-fencing"} {
 			must(t, os.MkdirAll(root+dir, 0o755))
 		}
-		fakes := `systemctl() { echo "systemctl $*"; }; nft() { echo '` + c.tables + `'; }; fake_noded() { echo '` + c.commands + "'; }\n"
-		confine := strings.NewReplacer("/usr/bin/noded", "fake_noded", "/var/", root+"/var/", "/etc/", root+"/etc/", "/run/", root+"/run/")
+		fakes := `systemctl() { echo "systemctl $*"; }; nft() { echo '` + c.tables + "'; }\n"
+		confine := strings.NewReplacer("/var/", root+"/var/", "/etc/", root+"/etc/", "/run/", root+"/run/")
 		out, err := exec.Command("sh", "-c", fakes+confine.Replace(readFile(t, "deb/noded.postrm")), "postrm", c.action, "1").CombinedOutput()
 		must(t, err)
 		_, stateErr := os.Stat(root + "/run/noded-fencing")

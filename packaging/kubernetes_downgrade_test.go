@@ -11,16 +11,16 @@ import (
 
 func TestCheckDowngrade_RefusesKubernetesVersionSkew(t *testing.T) {
 	prerequisite.Programs(t, "dpkg-deb")
-	const plain, emulating = "Tripod-Kubernetes: 1.37.2\n", "Tripod-Kubernetes: v1.37.2\nTripod-Apis: v1:Pod\n"
-	for _, c := range []struct{ cluster, fields, wantError string }{
-		{"1.37", "", ""}, {"1.37", plain, ""}, {"1.37", emulating, ""}, {"1.36", emulating, ""}, {"damaged", plain, ""},
-		{"1.38", "", "restore the snapshot"}, {"1.38", emulating, "restore the snapshot"},
-		{"1.36", plain, "to Kubernetes 1.37"}, {"1.35", emulating, "to Kubernetes 1.36"},
+	const fields = "Tripod-Kubernetes: 1.37.2\n"
+	for _, c := range []struct{ cluster, wantError string }{
+		{cluster: "1.37"}, {cluster: "1.36"}, {cluster: "damaged"},
+		{cluster: "1.38", wantError: "restore the snapshot"},
+		{cluster: "1.35", wantError: "to Kubernetes 1.36"},
 	} {
 		root := t.TempDir()
 		writeFile(t, root+"/state/peer.json", "{}")
 		writeFile(t, root+"/state/kubernetes-version", c.cluster+"\n")
-		writeFile(t, root+"/package/DEBIAN/control", "Package: controld\nVersion: 1\n"+c.fields+
+		writeFile(t, root+"/package/DEBIAN/control", "Package: controld\nVersion: 1\n"+fields+
 			"Architecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n")
 		must(t, os.Chmod(root+"/package/DEBIAN", 0o755))
 		mustRun(t, exec.Command("dpkg-deb", "--root-owner-group", "-Znone", "--build", root+"/package", root+"/package.deb"))
@@ -43,7 +43,7 @@ func TestPreinst_RefusesADowngradeWithDpkg(t *testing.T) {
 	install := func(version, kubernetes string, env ...string) ([]byte, error) {
 		tree := root + "/package" + version
 		writeFile(t, tree+"/DEBIAN/control", "Package: controld\nVersion: "+version+"\nTripod-Kubernetes: "+kubernetes+
-			"\nTripod-Backup-Format: 1\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n")
+			"\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n")
 		writeFile(t, tree+"/DEBIAN/preinst", readFile(t, "deb/controld.preinst"))
 		writeFile(t, tree+"/usr/libexec/controld/check-downgrade", readFile(t, "deb/check-downgrade"))
 		must(t, os.Chmod(tree+"/DEBIAN", 0o755))
@@ -62,7 +62,7 @@ func TestPreinst_RefusesADowngradeWithDpkg(t *testing.T) {
 		t.Errorf("got %v, want a refusal\n%s", err, out)
 	}
 	writeFile(t, root+"/host/usr/libexec/controld/check-downgrade", "#!/bin/sh\nexit 1\n")
-	if out, err := install("0", "v1.38.0", "TRIPOD_SKIP_DOWNGRADE_CHECK=1"); err != nil {
+	if out, err := install("0.2.0", "v1.38.0", "TRIPOD_SKIP_DOWNGRADE_CHECK=1"); err != nil {
 		t.Errorf("the automatic rollback of a release whose check is broken: got %v\n%s", err, out)
 	}
 }

@@ -21,6 +21,7 @@ func TestInstalledManual_InEachPackage(t *testing.T) {
 	debs := buildPackages(t)
 	architecture := strings.TrimSpace(mustRun(t, exec.Command("dpkg", "--print-architecture")))
 	t.Run("ResticFollowsPackages", func(t *testing.T) { checkResticFollowsPackages(t, debs, architecture) })
+	t.Run("VersionFloor", func(t *testing.T) { checkPackagesHaveFloor(t, debs, architecture) })
 	owners := map[string]string{}
 	for _, name := range []string{"controld", "noded", "kubectl", "tripod-kubectl", "tripod-pack"} {
 		root := t.TempDir()

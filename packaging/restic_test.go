@@ -24,7 +24,7 @@ func checkResticFollowsPackages(t *testing.T, debs, architecture string) {
 	for _, dir := range []string{"etc/alternatives", "var/lib/dpkg/alternatives", "var/log"} {
 		must(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
 	}
-	for _, name := range []string{"systemd-sysusers", "systemd-tmpfiles", "deb-systemd-helper", "dpkg-query"} {
+	for _, name := range []string{"systemd-sysusers", "systemd-tmpfiles", "deb-systemd-helper"} {
 		writeFile(t, filepath.Join(scripts, "bin", name), "#!/bin/sh\necho 1\n")
 	}
 	confine := strings.NewReplacer("$DPKG_ROOT", "", "/var/", root+"/var/", "/etc/", root+"/etc/", "/run/", root+"/run/",
@@ -33,10 +33,8 @@ func checkResticFollowsPackages(t *testing.T, debs, architecture string) {
 		{"noded/postinst configure 0.9", "/usr/libexec/noded/restic"},
 		{"controld/postinst configure 0.9", "/usr/libexec/controld/restic"},
 		{"controld/prerm upgrade 2", "/usr/libexec/controld/restic"},
-		{"controld/prerm upgrade 0.9", "/usr/libexec/noded/restic"},
-		{"controld/postinst abort-upgrade 0.9", "/usr/libexec/controld/restic"},
 		{"controld/prerm remove", "/usr/libexec/noded/restic"},
-		{"noded/prerm upgrade 0.9", ""},
+		{"noded/prerm remove", ""},
 	} {
 		args := strings.Fields(step.call)
 		cmd := exec.Command("sh", append([]string{"-c", confine.Replace(readFile(t, filepath.Join(scripts, args[0])))}, args...)...)

@@ -74,12 +74,12 @@ func TestReinstall_RestoresTheStateOfTheUnit(t *testing.T) {
 			scripts []string
 			want    string
 		}{
-			"enabled":                       {"enabled", true, []string{"prerm remove", "preinst install 1", "postinst configure 1"}, "enabled started"},
-			"disabled by the operator":      {"disabled", true, []string{"prerm remove", "preinst install 1", "postinst configure 1"}, "disabled"},
-			"removed by an earlier release": {"disabled", true, []string{"preinst install 1", "postinst configure 1"}, "enabled started"},
-			"never joined":                  {"disabled", false, []string{"preinst install 1", "postinst configure 1"}, "disabled"},
-			"upgrade of a disabled unit":    {"disabled", true, []string{"preinst upgrade 1", "postinst configure 1"}, "disabled"},
-			"removal that fails":            {"enabled", true, []string{"prerm remove", "postinst abort-remove"}, "enabled started"},
+			"enabled":                    {"enabled", true, []string{"prerm remove", "preinst install 1", "postinst configure 1"}, "enabled started"},
+			"disabled by the operator":   {"disabled", true, []string{"prerm remove", "preinst install 1", "postinst configure 1"}, "disabled"},
+			"removed before 0.2.0":       {"enabled", true, []string{"prerm remove", "preinst install 0.1.0~2203", "postinst configure 0.1.0~2203"}, "disabled"},
+			"never joined":               {"disabled", false, []string{"preinst install 1", "postinst configure 1"}, "disabled"},
+			"upgrade of a disabled unit": {"disabled", true, []string{"preinst upgrade 1", "postinst configure 1"}, "disabled"},
+			"removal that fails":         {"enabled", true, []string{"prerm remove", "postinst abort-remove"}, "enabled started"},
 		} {
 			t.Run(filepath.Base(joinedFile)+"/"+name, func(t *testing.T) {
 				root := t.TempDir()

@@ -53,7 +53,7 @@ func TestFencingRelease_NeedsForce(t *testing.T) {
 	}
 }
 
-// The package's postrm reads the help to tell an upgrade from a downgrade to a version without the fencing agent.
+// During an upgrade, the postrm of 0.2.0 stops the fencing agent unless the new program's help lists it.
 func TestFencingCommand_IsListedInTheHelp(t *testing.T) {
 	if help := command().UsageString(); !strings.Contains(help, "\n  fencing ") {
 		t.Errorf("the help has no line for fencing:\n%s", help)

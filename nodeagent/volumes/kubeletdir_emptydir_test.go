@@ -94,8 +94,8 @@ func TestEmptyDir_LinkOrDataIsMissing(t *testing.T) {
 	}
 }
 
-func TestEmptyDir_DowngradeKeepsData(t *testing.T) {
-	prerequisite.Programs(t, "dpkg", "findmnt")
+func TestEmptyDir_RemovalOfThePackageKeepsData(t *testing.T) {
+	prerequisite.Programs(t, "findmnt")
 	for _, stateDirMoved := range []bool{false, true} {
 		f := startEmptyDirPod(t, newKubeletRig(t))
 		if stateDirMoved {
@@ -103,18 +103,18 @@ func TestEmptyDir_DowngradeKeepsData(t *testing.T) {
 			f.expectData(t)
 		}
 		top := filepath.Dir(f.KubeletPods)
-		script := strings.NewReplacer("/var/lib/kubelet", top, "/run/noded", top, "/var/", top+"/var/", "/run/", top+"/run/", "/etc/", top+"/etc/",
-			"dpkg-query -W -f '${Version}' noded", "echo 2").Replace(read(t, "../../packaging/deb/noded.postrm"))
-		if out, err := exec.Command("sh", "-c", script, "postrm", "upgrade", "1").CombinedOutput(); err != nil {
+		script := strings.NewReplacer("/var/lib/kubelet", top, "/run/noded", top, "/var/", top+"/var/", "/run/", top+"/run/", "/etc/", top+"/etc/").
+			Replace(read(t, "../../packaging/deb/noded.postrm"))
+		if out, err := exec.Command("sh", "-c", script, "postrm", "remove").CombinedOutput(); err != nil {
 			t.Fatalf("postrm: %v: %s", err, out)
 		}
-		// This noded runs a little longer. The earlier release then clears the plugin's directory at a shutdown.
+		// This noded runs a little longer. The data must not be in the plugin's directory afterwards.
 		requireNoErrors(t, f.Prepare(t.Context(), f.pod), mounts.Remove(filepath.Dir(f.kubeletPath)))
 		state := f.volumeDir(f.pod.UID, "v")
 		if !sameFile(state+"/sub/file", f.containerPath+"/sub/file") || !stateDirMoved && !isDirectory(state) {
 			t.Errorf("stateDir moved=%t: %s is not the running container's directory", stateDirMoved, state)
 		}
-		requireNoErrors(t, os.Remove(f.downgradeMarker)) // The node is upgraded again.
+		requireNoErrors(t, os.Remove(f.downgradeMarker)) // The package is installed again.
 		f.expectData(t)
 		requireNoErrors(t, f.Release(t.Context(), f.pod.UID))
 	}
