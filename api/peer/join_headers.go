@@ -1,10 +1,10 @@
 package peer
 
-// These headers extend JoinRequest. They are not fields, because peers of earlier releases refuse unknown fields.
+// These headers extend JoinRequest. They are not fields, because peers refuse unknown fields.
 const (
-	// JoinVersionHeader holds the JoinVersion of the joining controld. Releases without security profiles omit it.
+	// JoinVersionHeader holds the JoinVersion of the joining controld. Only 0.2.0 reads it.
 	JoinVersionHeader = "Tripod-Join-Version"
-	// JoinKubernetesHeader holds the Kubernetes version of the joining controld. Releases that cannot emulate omit it.
+	// JoinKubernetesHeader holds the Kubernetes version of the joining controld.
 	JoinKubernetesHeader = "Tripod-Join-Kubernetes"
 	// JoinDryRunHeader is "true" if the host only asks whether it could join. It gets no keys and uses up no token.
 	JoinDryRunHeader = "Tripod-Join-Dry-Run"
@@ -13,5 +13,5 @@ const (
 	JoinNonceHeader = "Tripod-Join-Nonce"
 )
 
-// JoinVersion is the version of the join protocol that this release uses, and that a hardened cluster requires.
+// JoinVersion is the version of the join protocol that this release uses, and that a hardened cluster of 0.2.0 requires.
 const JoinVersion = 2

@@ -33,6 +33,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/coalesce"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/crdpaths"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/handshake"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodefloor"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/openapidocs"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/restoredclaims"
@@ -235,7 +236,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	})
 
 	crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdpaths.Validator{})
-	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredclaims.Mutator{})
+	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredclaims.Mutator{}, nodefloor.Validator{})
 	inside(&front.Config, func(next http.Handler) http.Handler {
 		return admissionskip.Filter(next, front.Authorization.Authorizer, front.Serializer)
 	})

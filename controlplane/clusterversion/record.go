@@ -56,15 +56,15 @@ func CheckValue(value []byte) error {
 	return cmp.Or(r.checkFormat(), kubeversion.CheckPeer(kubeversion.Built, r.Minor))
 }
 
-// CheckJoin returns an error if a host must not become a peer. Releases that cannot emulate declare no version.
+// CheckJoin returns an error if a host must not become a peer. declared is its Kubernetes version.
 func CheckJoin(s records.Store, declared string) error {
 	r, _, err := Read(s)
-	joining, parseErr := kubeversion.Parse(cmp.Or(declared, kubeversion.Unrecorded.String()))
+	joining, parseErr := kubeversion.Parse(declared)
 	if err := cmp.Or(err, parseErr, kubeversion.CheckPeer(joining, r.Minor)); err != nil {
 		return err
 	}
 	// The nodes may already have this peer's version, and must not be ahead of any peer.
-	if joining < kubeversion.Built || declared == "" && joining != r.Minor {
+	if joining < kubeversion.Built {
 		return fmt.Errorf("this host's controld is too old for peers that emulate Kubernetes %s: install the peers' version", r.Minor)
 	}
 	return nil

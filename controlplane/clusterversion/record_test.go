@@ -10,7 +10,7 @@ import (
 )
 
 func TestCheckJoin_RefusesVersionSkew(t *testing.T) {
-	for cluster, accepted := range map[kubeversion.Minor][]string{0: {"", "1.37", "1.38"}, 36: {"1.37"}} {
+	for cluster, accepted := range map[kubeversion.Minor][]string{0: {"1.37", "1.38"}, 36: {"1.37"}} {
 		local := store.New(store.Options{})
 		s := records.Store{Local: local, Proposer: store.NewLocal(local)}
 		if cluster != 0 {

@@ -25,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -111,7 +112,7 @@ func (p legacyPeer) wantJoin(t *testing.T, token *pki.Token, want int) {
 	body := strings.NewReader(`{"id": "2", "name": "b", "address": "192.0.2.2", "peerPort": 2380}`)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+p.address()+membershipapi.JoinPath, body)
 	must(t, err)
-	request.Header.Set(peer.JoinVersionHeader, fmt.Sprint(peer.JoinVersion))
+	request.Header.Set(peer.JoinKubernetesHeader, kubeversion.Built.String())
 	response, err := client.Do(request)
 	must(t, err)
 	defer response.Body.Close()

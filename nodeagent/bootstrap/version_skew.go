@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
+	"github.com/tripod-cluster/tripod/internal/release"
 )
 
 // checkVersionSkew returns an error if the peer does not support this program's Kubernetes version.
@@ -18,6 +19,9 @@ func checkVersionSkew(ctx context.Context, client rest.Interface) error {
 	body, err := client.Get().AbsPath("/version").DoRaw(ctx)
 	if err := cmp.Or(err, json.Unmarshal(body, &server)); err != nil {
 		return fmt.Errorf("read the cluster's version: %w: run the same command again", err)
+	}
+	if release.IsBelowFloor(server.GitVersion) {
+		return fmt.Errorf("this host cannot join a cluster that runs %s: %s", server.GitVersion, release.UpgradeFirst)
 	}
 	minor, err := kubeversion.Parse(server.GitVersion)
 	if err := cmp.Or(err, kubeversion.CheckNode(kubeversion.Built, minor)); err != nil {

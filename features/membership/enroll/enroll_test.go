@@ -17,6 +17,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -109,7 +110,7 @@ func TestJoinSendsTheTokenAndTakesTheBundle(t *testing.T) {
 			w.WriteHeader(401)
 			return
 		}
-		json.NewEncoder(w).Encode(membershipapi.JoinResponse{Bundle: b, Cluster: peer.DefaultCluster()})
+		json.NewEncoder(w).Encode(membershipapi.JoinResponse{Bundle: b, Cluster: peer.DefaultCluster(), KubernetesMinor: kubeversion.Built})
 	})
 	r, err := newJoinClient(tok, host).ask(context.Background(), membershipapi.JoinRequest{Name: "b"})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/internal/release"
 )
 
 // joinPlan is a join that the cluster has accepted, but that has changed nothing yet.
@@ -47,6 +48,9 @@ func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, heal
 	response, err := client.dryRun(ctx, joinRequest(o.Config, id))
 	if err != nil {
 		return failed(err)
+	}
+	if response.KubernetesMinor == 0 { // Every release from the floor on sends it.
+		return failed(fixableError{fmt.Sprintf("%s runs a version before %s", host, release.Floor), release.UpgradeFirst})
 	}
 	if err := o.CheckSettings.run(o.Config, response.KubernetesMinor); err != nil {
 		return joinPlan{}, append(report, failedCheck(health.CheckConfiguration, err, ""))

@@ -40,3 +40,14 @@ func TestJoin_RepeatOnAPeerThatDoesNotStartAdvisesAReset(t *testing.T) {
 		t.Errorf("got %v, want the advice for a removed peer", err)
 	}
 }
+
+func TestJoin_RefusesAClusterBelowTheFloor(t *testing.T) {
+	token, host := cluster(t, 0, func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(membershipapi.JoinResponse{Cluster: peer.DefaultCluster()})
+	})
+	o := JoinOptions{Config: peer.Config{StateDir: t.TempDir()}, Line: token.Word() + "@" + host}
+	_, report := o.plan(t.Context(), peer.Identity{ID: "1", Name: "b", Address: hostAddress})
+	if got := fmt.Sprint(report.Err()); !strings.Contains(got, "upgrade to 0.2.0 first") {
+		t.Errorf("got %s, want a refusal with the next step", got)
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 )
 
 func TestPreflight_AddressesAndNetworks(t *testing.T) {
@@ -72,7 +73,7 @@ func TestPreflight_AddressesAndNetworks(t *testing.T) {
 
 func TestCheckJoin_AcceptsSecondAddressInsideServiceCIDR(t *testing.T) {
 	token, host := cluster(t, 0, func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(membershipapi.JoinResponse{Cluster: peer.DefaultCluster()})
+		_ = json.NewEncoder(w).Encode(membershipapi.JoinResponse{Cluster: peer.DefaultCluster(), KubernetesMinor: kubeversion.Built})
 	})
 	enterIsolatedNamespaces(t)
 	lo, err := netlink.LinkByName("lo")

@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
+	"github.com/tripod-cluster/tripod/internal/release"
 )
 
 // ServeJoin handles the request of a host to join as a peer. The API server's handler chain has already authorized
@@ -73,6 +74,10 @@ func (m *Manager) acceptJoin(r *http.Request, hardened bool) (q membershipapi.Jo
 		if tokenID, code, err = authorizeHardenedJoin(r); err != nil {
 			return q, code, err
 		}
+	}
+	if r.Header.Get(peer.JoinKubernetesHeader) == "" { // Every release from the floor on sends it.
+		return q, http.StatusBadRequest, fmt.Errorf("the controld on this host is too old: upgrade to %s first, "+
+			"or purge it and install the version that `controld status` shows on the peers", release.Floor)
 	}
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"k8s.io/client-go/kubernetes"
@@ -74,10 +73,6 @@ func authorizeHardenedJoin(r *http.Request) (tokenID string, code int, err error
 	tokenID, ok := r.Context().Value(peerTokenIDKey{}).(string)
 	if !ok {
 		return "", http.StatusForbidden, errors.New("this cluster admits a peer only with a peer token that was created after it was hardened: run `controld token --role peer` on a peer")
-	}
-	// Earlier releases print the message of a 400 response, but not that of a 403.
-	if version, err := strconv.Atoi(r.Header.Get(peer.JoinVersionHeader)); err != nil || version < peer.JoinVersion {
-		return "", http.StatusBadRequest, errors.New("the controld on this host is too old to join a hardened cluster: install the version that `controld status` shows on the peers, and join again")
 	}
 	return tokenID, 0, nil
 }

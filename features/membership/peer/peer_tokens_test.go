@@ -28,6 +28,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/security/secretstoretest"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -95,9 +96,9 @@ func (s joinServer) secretOf(token pki.Token) *corev1.Secret {
 }
 
 type joinAttempt struct {
-	nonce                         string
-	dryRun, ready, earlierRelease bool
-	name                          string // default: b
+	nonce                     string
+	dryRun, ready, belowFloor bool
+	name                      string // default: b
 }
 
 func (s joinServer) join(token pki.Token, a joinAttempt) *httptest.ResponseRecorder {
@@ -105,8 +106,8 @@ func (s joinServer) join(token pki.Token, a joinAttempt) *httptest.ResponseRecor
 	s.must(err)
 	r, w := httptest.NewRequest(http.MethodPost, membershipapi.JoinPath, bytes.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Authorization", "Bearer "+token.Bearer())
-	if !a.earlierRelease {
-		r.Header.Set(peer.JoinVersionHeader, fmt.Sprint(peer.JoinVersion))
+	if !a.belowFloor {
+		r.Header.Set(peer.JoinKubernetesHeader, kubeversion.Built.String())
 		r.Header.Set(peer.JoinDryRunHeader, fmt.Sprint(a.dryRun))
 		r.Header.Set(peer.JoinNonceHeader, a.nonce)
 	}
@@ -127,7 +128,8 @@ func (s joinServer) wantJoin(token pki.Token, a joinAttempt, status int, text st
 func TestJoin_HardeningInvalidatesTokensInSecrets(t *testing.T) {
 	s := newJoinServer(t)
 	token := s.peerToken(time.Hour, false)
-	s.wantJoin(token, joinAttempt{earlierRelease: true}, http.StatusOK, "")
+	s.wantJoin(token, joinAttempt{belowFloor: true}, http.StatusBadRequest, "upgrade to 0.2.0 first")
+	s.wantJoin(token, joinAttempt{}, http.StatusOK, "")
 	if _, err := s.issuer.store(t.Context(), s.client, token, time.Hour, true); !strings.Contains(fmt.Sprint(err), "controld harden") {
 		t.Errorf("got %v for a single-use token, want a request to harden the cluster", err)
 	}
@@ -189,7 +191,7 @@ func TestSingleUseToken_OnlyItsHostResumes(t *testing.T) {
 	s := newHardenedJoinServer(t)
 	token := s.peerToken(time.Hour, true)
 	// None of these uses the token up.
-	s.wantJoin(token, joinAttempt{earlierRelease: true}, http.StatusBadRequest, "too old")
+	s.wantJoin(token, joinAttempt{belowFloor: true}, http.StatusBadRequest, "too old")
 	s.wantJoin(token, joinAttempt{nonce: "other", dryRun: true, ready: true}, http.StatusOK, "")
 	s.wantJoin(token, joinAttempt{nonce: "other", name: "a"}, http.StatusConflict, "is taken")
 

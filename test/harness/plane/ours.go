@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
@@ -99,6 +100,7 @@ func (p *Plane) joinAsVoter(t testing.TB, h *host, id peer.Identity) {
 		}
 		req.Header.Set("Authorization", "Bearer "+token.Bearer())
 		req.Header.Set(peer.JoinVersionHeader, strconv.Itoa(peer.JoinVersion))
+		req.Header.Set(peer.JoinKubernetesHeader, kubeversion.Built.String())
 		resp, err := p.admin.Do(req)
 		if err != nil {
 			return err

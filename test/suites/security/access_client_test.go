@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/test/harness/access"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -73,7 +74,7 @@ func (c credential) httpStatus(t *testing.T, method, server, path string) (int, 
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, server+path, strings.NewReader(requestBodies[path]))
 	testbed.Must(t, err)
-	request.Header.Set(peer.JoinVersionHeader, fmt.Sprint(peer.JoinVersion))
+	request.Header.Set(peer.JoinKubernetesHeader, kubeversion.Built.String())
 	if c.bearer != "" {
 		request.Header.Set("Authorization", "Bearer "+c.bearer)
 	}

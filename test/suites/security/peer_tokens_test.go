@@ -69,9 +69,9 @@ printf 'apiVersion: v1\nkind: Namespace\nmetadata: {name: genuine}\n' >/var/lib/
 		first.ExpectFailure(t, "kubectl get namespace forged", "NotFound")
 		first.ExpectFailure(t, "kubectl -n kube-system get secret application-genuine", "NotFound")
 	})
-	t.Run("an earlier release", func(t *testing.T) {
+	t.Run("a release before 0.2.0", func(t *testing.T) {
 		old := joinTokenCredential(t, singleUse)
-		old.header = http.Header{peer.JoinVersionHeader: nil}
+		old.header = http.Header{peer.JoinKubernetesHeader: nil}
 		wantJoin(t, old, http.StatusBadRequest, "too old")
 	})
 	t.Run("an interrupted single-use join", func(t *testing.T) {
