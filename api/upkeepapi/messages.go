@@ -18,7 +18,7 @@ type Apt struct {
 	// Version is the version that the peers run. It is pinned, so that a new host does not install a version that is
 	// not rolled out yet or was rolled back.
 	Version string `json:"version,omitempty"`
-	// ServesSuites is true if the peer has a repository for each release. Earlier versions have one for all hosts.
+	// ServesSuites is always true. Without it, a node of 0.2.0 would not use the repository of its suite.
 	ServesSuites bool `json:"servesSuites,omitempty"`
 	// Suites lists the releases for which the supply has packages. Only the setup script uses it.
 	Suites []string `json:"-"`

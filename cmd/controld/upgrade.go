@@ -136,7 +136,6 @@ starting with the host that was upgraded last.`,
 		Example: "  controld upgrade back",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			warnIfRollbackIgnoresDNSSettings(c)
 			return confirmAndWatchUpgrade(c, upgrade.CommandRoute, request, "This reinstalls the earlier packages, one host at a time.")
 		},
 	})
@@ -306,7 +305,7 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 		fmt.Fprintf(out, "the pre-upgrade snapshot is %s\n", p.Snapshot)
 	}
 	for _, n := range p.Notes {
-		if n == upgrade.CancelledNote { // Earlier releases stored this text, so only its display can change.
+		if n == upgrade.CancelledNote { // Stored plans have this text, so only its display can change.
 			n = "the upgrade was cancelled, and each host keeps the packages that it has now"
 		}
 		fmt.Fprintf(out, "note: %s\n", n)

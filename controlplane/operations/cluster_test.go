@@ -205,14 +205,11 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 		NodeCertificates: func(context.Context) ([]securityapi.Certificates, error) { return nil, nil },
 	}
 	p.upgrades = &upgrade.Coordinator{Operations: registry, Records: c.records, Supply: &supply.Replicator{Records: c.records}, Cluster: c, Log: discard}
-	outdated := func(ctx context.Context, kind operation.Kind) ([]string, records.Version, error) {
-		return p.upgrades.OutdatedHosts(ctx, kind, "")
-	}
-	p.fencing = fencingpeer.New(fencingpeer.Config{Operations: registry, Records: c.records, ClusterID: c.ClusterID, OutdatedHosts: outdated, Log: discard})
+	p.fencing = fencingpeer.New(fencingpeer.Config{Operations: registry, Records: c.records, ClusterID: c.ClusterID, Log: discard})
 	settings, err := hardening.Open(dir, id, discard)
 	must(t, err)
 	settings.Connect(hardening.Dependencies{
-		Operations: registry, Records: c.records, Raft: c, Kube: c.cachedNodesAndPods, OutdatedHosts: outdated, HasRecoveryKey: yes,
+		Operations: registry, Records: c.records, Raft: c, Kube: c.cachedNodesAndPods, HasRecoveryKey: yes,
 		CheckNextStart: func(security.Settings) error { return nil }, PrepareAPI: func(context.Context, bool) error { return nil },
 	})
 	p.addresses, err = readdresspeer.Open(dir, id)

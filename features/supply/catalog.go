@@ -19,8 +19,8 @@ const (
 	itemsDir          = Dir + "items/"  // one Item per name
 	catalogChangedKey = Dir + "changed" // rewritten whenever an item changes
 	idleCountersKey   = Dir + "idle"    // a map from item name to Idle counter
-	// suiteItemsDir holds the packages for one release. They are not in itemsDir, because earlier versions offer every
-	// package there to all hosts.
+	// suiteItemsDir holds the packages for one release. They are not in itemsDir, because each release can have
+	// its own package of a name.
 	suiteItemsDir = Dir + "suite-items/"
 	// idleCountersClusterIDKey holds the ID of the cluster that wrote idleCountersKey. A restore makes a new ID.
 	idleCountersClusterIDKey = Dir + "idle-cluster"

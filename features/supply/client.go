@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -37,16 +36,6 @@ func (c target) Send(route hostapi.Spec, r *http.Request) (*http.Response, error
 	return response, err
 }
 
-const supplyUnsupported = "the peer's version does not support the supply: upgrade it"
-
-// explainUnsupported replaces hostapi.ErrUnsupported with a message that has the next step.
-func explainUnsupported(err error, message string) error {
-	if errors.Is(err, hostapi.ErrUnsupported) {
-		return errors.New(message)
-	}
-	return err
-}
-
 // withBody sets the raw body of a request, which closes it if it is an io.Closer.
 func withBody(body io.Reader) func(*http.Request) {
 	closer, ok := body.(io.ReadCloser)
@@ -63,23 +52,14 @@ func (c Client) Status(ctx context.Context) (s Status, err error) {
 
 // BlobStoreStatus returns the status of the peer's own blob store.
 func (c Client) BlobStoreStatus(ctx context.Context) (s BlobStoreStatus, err error) {
-	s, err = hostapi.Call(ctx, target(c), BlobStoreRoute, hostapi.None{})
-	return s, explainUnsupported(err, supplyUnsupported)
-}
-
-func (c Client) checkSuiteSupport(ctx context.Context) error {
-	status, err := c.BlobStoreStatus(ctx)
-	if err == nil && !status.SupportsSuites {
-		return errors.New("its version does not support suites: finish the upgrade first; if the upgrade needs this bundle, add it on that peer")
-	}
-	return err
+	return hostapi.Call(ctx, target(c), BlobStoreRoute, hostapi.None{})
 }
 
 // Blob downloads a blob from the peer's blob store. It returns fs.ErrNotExist if the peer lacks the blob.
 func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
 	response, err := hostapi.Open(ctx, target(c), getBlobRoute, blobRequest{d})
 	var status *hostapi.StatusError
-	if errors.Is(err, hostapi.ErrUnsupported) || errors.As(err, &status) && status.Code == http.StatusNotFound {
+	if errors.As(err, &status) && status.Code == http.StatusNotFound {
 		return nil, fs.ErrNotExist
 	}
 	if err != nil {
@@ -95,7 +75,7 @@ func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, op
 	for { // each offer restarts the retention period
 		missing, err := hostapi.Call(ctx, target(c), offerRoute, blobs)
 		if err != nil || len(missing) == 0 {
-			return explainUnsupported(err, supplyUnsupported)
+			return err
 		}
 		offered := time.Now()
 		for d := range missing {
@@ -119,10 +99,6 @@ func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, op
 
 // Add calls Replicator.Add on the peer.
 func (c Client) Add(ctx context.Context, items []Item) error {
-	if slices.ContainsFunc(items, Item.isSuiteRecord) {
-		_, err := hostapi.Call(ctx, target(c), AddToSuitesRoute, items)
-		return explainUnsupported(err, "nothing was added: the running controld is too old to keep the packages of each release apart: upgrade or restart it")
-	}
 	_, err := hostapi.Call(ctx, target(c), AddRoute, items)
 	return err
 }

@@ -41,6 +41,5 @@ func (k *Replicator) inventory(ctx context.Context) (inventory.Inventory, error)
 
 // Inventory returns the names, digests and sizes of the supply's items.
 func (c Client) Inventory(ctx context.Context) (list inventory.Inventory, err error) {
-	list, err = hostapi.Call(ctx, target(c), inventoryRoute, hostapi.None{})
-	return list, explainUnsupported(err, "the running controld is too old for inventories and update bundles: upgrade or restart it")
+	return hostapi.Call(ctx, target(c), inventoryRoute, hostapi.None{})
 }

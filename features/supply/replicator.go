@@ -159,7 +159,7 @@ func (k *Replicator) Add(ctx context.Context, items ...Item) error {
 		}
 	}
 	defer k.Shelf.protectFromDeletion(blobs)()
-	if err := k.replicate(ctx, blobs, slices.ContainsFunc(items, Item.isSuiteRecord)); err != nil {
+	if err := k.replicate(ctx, blobs); err != nil {
 		return err
 	}
 	for batch := range slices.Chunk(items, addBatchSize) {
@@ -178,9 +178,8 @@ func (k *Replicator) Add(ctx context.Context, items ...Item) error {
 	return nil
 }
 
-// replicate pushes blobs to the other voters until a quorum has all of them. With needSuites, only peers that
-// support suites count.
-func (k *Replicator) replicate(ctx context.Context, blobs map[digest.Digest]int64, needSuites bool) error {
+// replicate pushes blobs to the other voters until a quorum has all of them.
+func (k *Replicator) replicate(ctx context.Context, blobs map[digest.Digest]int64) error {
 	peers, voter := k.Others()
 	peers = slices.DeleteFunc(peers, func(p Peer) bool { return !p.Voter })
 	replicas := 0
@@ -193,13 +192,7 @@ func (k *Replicator) replicate(ctx context.Context, blobs map[digest.Digest]int6
 	results := make(chan error, len(peers))
 	for _, p := range peers {
 		go func() {
-			var err error
-			if needSuites {
-				err = p.checkSuiteSupport(ctx)
-			}
-			if err == nil {
-				err = p.PushBlobs(ctx, blobs, func(d digest.Digest) (Content, error) { return k.Shelf.Open(d) })
-			}
+			err := p.PushBlobs(ctx, blobs, func(d digest.Digest) (Content, error) { return k.Shelf.Open(d) })
 			if err != nil {
 				err = fmt.Errorf("peer %s: %w", p.Name, err)
 			}

@@ -48,7 +48,7 @@ func (k *Replicator) storeRevocations(ctx context.Context) error {
 	return k.Records.Write(ctx, missing)
 }
 
-// keepRevocationsStored covers the revocations that no command could store: those of an earlier release, and those made
+// keepRevocationsStored covers the revocations that no command could store: those that were made
 // while the peer was down or had no quorum.
 func (k *Replicator) keepRevocationsStored(ctx context.Context) {
 	for {
@@ -114,9 +114,6 @@ func compareRevocations(peers []BlobStoreStatus) (warnings []string) {
 		}
 	}
 	for _, p := range peers {
-		if !p.RecordsSigners && len(revokedOn) > 0 {
-			warnings = append(warnings, fmt.Sprintf("peer %s runs a version that ignores the revocation of signing keys: upgrade it, and add no bundles there until then", p.Name))
-		}
 		for _, key := range slices.Sorted(maps.Keys(revokedOn)) {
 			if slices.Contains(p.SigningKeys.Trusted, key) {
 				warnings = append(warnings, fmt.Sprintf("peer %[1]s still trusts a signing key that is revoked on %[2]s: on %[1]s, run `controld supply keys remove %[3]s`, or `controld supply keys replace` if there is a new key", p.Name, strings.Join(revokedOn[key], ", "), key))

@@ -10,7 +10,7 @@ import (
 // The routes that add items. Package intake replaces their handlers with one that verifies signatures.
 var (
 	AddRoute = defineRoute[[]Item, *hostapi.None]("POST", "add", "Added files to the supply")
-	// An earlier controld, which would ignore Item.Suite and offer the packages to all hosts, does not have this route.
+	// AddToSuitesRoute is the same as AddRoute. 0.2.0 calls it.
 	AddToSuitesRoute = defineRoute[[]Item, *hostapi.None]("POST", "add-to-suites", "Added packages to the supply")
 	SubmissionRoute  = defineRoute[hostapi.Raw, *hostapi.None]("POST", AddVerifiedRoute, "Added files to the supply")
 )

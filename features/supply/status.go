@@ -46,9 +46,8 @@ type BlobStoreStatus struct {
 	Lacks []string `json:"lacks,omitempty"`
 	// Error explains why the status is unavailable.
 	Error string `json:"error,omitempty"`
-	// SupportsSuites is false for an earlier version, which deletes the files of packages for one release.
+	// SupportsSuites and RecordsSigners are always true. 0.2.0 reads them.
 	SupportsSuites bool `json:"supportsSuites,omitempty"`
-	// RecordsSigners is false for an earlier version, which lacks AddVerifiedRoute.
 	RecordsSigners bool `json:"recordsSigners,omitempty"`
 	// Release is PRETTY_NAME from the peer's os-release, if it is known.
 	Release string `json:"release,omitempty"`
@@ -104,7 +103,7 @@ func (k *Replicator) CheckPeerRemoval(ctx context.Context, peer string) error {
 	s, err := k.Status(ctx)
 	for _, key := range slices.Sorted(maps.Keys(c.Items)) {
 		holders := slices.DeleteFunc(slices.Clone(s.Peers), func(p BlobStoreStatus) bool {
-			return p.Error != "" || slices.Contains(p.Lacks, key) || c.Items[key].isSuiteRecord() && !p.SupportsSuites
+			return p.Error != "" || slices.Contains(p.Lacks, key)
 		})
 		if len(holders) == 1 && holders[0].Name == peer {
 			return fmt.Errorf("among the reachable peers, only %s has %s: wait until `controld supply` shows that another peer has all items", peer, key)

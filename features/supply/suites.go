@@ -106,7 +106,7 @@ func placePackage(i Item, sameName []Item) (Item, error) {
 			return i, fmt.Errorf("the supply already has %s with different content, and apt cannot distinguish the two: give the new package another version, or run `controld supply remove %[1]s/%s`", i.Name, otherSuite)
 		}
 		if suite == otherSuite {
-			i.Suite = other.Suite // a record without a suite stays where earlier versions find it after a rollback
+			i.Suite = other.Suite // a stored record without a suite keeps its key, so that it is replaced
 		}
 	}
 	return i, nil

@@ -2,8 +2,6 @@ package supply
 
 import (
 	"maps"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -19,18 +17,5 @@ func TestCollect_KeepsTheCurrentVersionsOfEachSuite(t *testing.T) {
 	_, got := advanceIdleCounters(newCatalog(items, 1), nil, nil, 0)
 	if want := []string{"libc6_1_amd64", "libc6_3_amd64/debian-trixie"}; !slices.Equal(got, want) {
 		t.Errorf("of %v: got %v collected, want %v", slices.Sorted(maps.Keys(items)), got, want)
-	}
-}
-
-func TestClientAdd_EarlierDaemonGetsNoSuitePackage(t *testing.T) {
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+Path+"add", func(http.ResponseWriter, *http.Request) {
-		t.Error("the package was sent to a route that ignores its suite")
-	})
-	server := httptest.NewServer(mux)
-	defer server.Close()
-	err := Client{HTTP: server.Client(), URL: server.URL}.Add(t.Context(), []Item{{Suite: "debian-trixie"}})
-	if err == nil || !strings.Contains(err.Error(), "upgrade or restart") {
-		t.Errorf("got %v, want advice to upgrade controld", err)
 	}
 }

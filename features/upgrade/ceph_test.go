@@ -138,18 +138,6 @@ func TestNext_NextHostNeedsItsOwnCurrentAnswer(t *testing.T) {
 	}
 }
 
-func TestRollback_RefusesReleaseWithoutCephWhileConnected(t *testing.T) {
-	for from, wantRefused := range map[string]bool{"0.1.0~2203": true, "0.2.0": false} {
-		c, _ := newFakeClusterWithCeph(t, Plan{Stage: Done, At: 1})
-		c.changePlan(func(p *Plan) {
-			p.Request, p.Hosts = Request{To: "0.3.0"}, []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": from}}}
-		})
-		if _, err := c.coordinator.Command(t.Context(), "back", nil); (err != nil) != wantRefused || strings.Contains(fmt.Sprint(err), "does not support Ceph") != wantRefused {
-			t.Errorf("rollback to %s: got %v, want refused=%t", from, err, wantRefused)
-		}
-	}
-}
-
 func TestRollback_ProceedsIfCephDoesNotAnswer(t *testing.T) {
 	for _, tc := range []struct {
 		back     bool

@@ -18,7 +18,7 @@ func (p Plan) CheckReport() health.Report {
 	case p.Runs() && p.Stage == Preflight:
 		return health.Report{health.CheckPlan.Fail("the preflight check has not finished", "see `controld upgrade status`")}
 	}
-	// The check found nothing, was interrupted, or ran on a leader of an earlier release.
+	// The check found nothing, or was interrupted.
 	return append(resultsFor(health.CheckPlan.Fail, p.Stopped), resultsFor(health.CheckPlan.Warn, p.Notes)...)
 }
 

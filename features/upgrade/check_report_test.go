@@ -36,7 +36,7 @@ func TestCheckReport_NamesTheChecks(t *testing.T) {
 	if got := p.CheckReport(); !slices.Equal(got, want) {
 		t.Errorf("got %#v, want %#v", got, want)
 	}
-	p.Checks = nil // An earlier release drops the field.
+	p.Checks = nil // A plan that was stored before 0.2.0 lacks the field.
 	if got := p.CheckReport(); !slices.Equal(got.Strings(), want.Strings()) || len(got.With(health.StatusFailed)) != 2 {
 		t.Errorf("got %#v, want the same texts with two failures", got)
 	}

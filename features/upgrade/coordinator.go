@@ -25,7 +25,6 @@ import (
 	"github.com/tripod-cluster/tripod/internal/kube/apisupport"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
-	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -62,14 +61,7 @@ type Coordinator struct {
 	Log     *slog.Logger
 	// Drains, if it is set, adds warnings about disruptive drains to a plan.
 	Drains DrainSimulator
-	// PKI is this peer's certificate directory. If it is set, a cluster with a site CA or extra API names refuses
-	// releases that do not support them.
-	PKI pki.Dir
-	// ConfigFile is this peer's controld.yaml. If it has backup keys, releases without backups are refused.
-	ConfigFile string
-	// Fencing, if it is set, makes a cluster that uses fencing refuse releases without it.
-	Fencing FencingUsage
-	// Ceph, if it is set, is asked before a host stops. While it is connected, releases without Ceph are refused.
+	// Ceph, if it is set, is asked before a host stops.
 	Ceph Ceph
 	// Removals, if it is set, finds what the cluster uses and the target removes.
 	Removals interface {
@@ -163,40 +155,16 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err != nil {
 			return p, err
 		}
-		settings, err := k.refuseUnhardenedRelease(p)
-		if err != nil {
-			return p, err
-		}
-		guards, err := k.refuseReleaseWithout(p, fencingFormat, k.Fencing)
-		if err != nil {
-			return p, err
-		}
-		connection, err := k.refuseReleaseWithout(p, cephFormat, k.Ceph)
-		if err != nil {
-			return p, err
-		}
-		guards = append(guards, connection...)
-		if err := k.refuseReleaseWithoutBackups(p); err != nil {
+		if err := p.refuseBelowFloor(); err != nil {
 			return p, err
 		}
 		minor, err := k.refuseRollbackSkew(p)
-		if err != nil {
+		if err != nil || hostapi.IsDryRun(ctx) {
 			return p, err
-		}
-		if err := k.refuseReleaseWithSmallerQuota(p); err != nil || hostapi.IsDryRun(ctx) {
-			return p, err
-		}
-		// The hold is lifted here too, because a leader of an earlier release would never clear Held.
-		if p.Held && p.Runs() {
-			var s Observation
-			if _, err := k.observeCluster(ctx, p, &s, &stageState{}); err == nil && len(p.stopObstacles(s)) == 0 {
-				lock, err := k.prepareLock(ctx, previous, p, s, values)
-				guards, p.Held = append(guards, lock...), err != nil
-			}
 		}
 		p.Cluster = k.Cluster.ID()
 		values[planKey] = p.storedPlan()
-		if err := k.Records.Write(ctx, values, append(guards, v, settings, minor)...); !errors.Is(err, records.ErrChanged) {
+		if err := k.Records.Write(ctx, values, v, minor); !errors.Is(err, records.ErrChanged) {
 			return p, err
 		}
 	}
@@ -409,7 +377,6 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 		return false, s.Failure
 	}
 	next, waits := Next(p, s)
-	next = k.stopIfStoreOutgrewRelease(p, next)
 	if p.Stage == Drain && next.ID == p.ID {
 		next = next.withNotes(s.Warnings)
 	}
@@ -573,9 +540,9 @@ func (k *Coordinator) checkVersions(ctx context.Context, p Plan, members []Membe
 	control, _ := targetPackageControlFields(c, p.To)
 	kubernetes, err := version.ParseGeneric(control.Get(kubernetesVersionControlField))
 	if err != nil {
-		return append(problems, health.CheckVersions.Fail(fmt.Sprintf("controld %s does not declare its Kubernetes version (the first release does not)", p.To),
-			"install it manually")), nil
+		return append(problems, health.CheckVersions.Fail(fmt.Sprintf("controld %s does not declare its Kubernetes version", p.To),
+			"choose another version with --to")), nil
 	}
 	problems, err = k.checkKubernetesVersion(ctx, control)
-	return append(checkSkew(p, kubernetes, members), problems...), err
+	return slices.Concat(checkFloor(members), checkSkew(p, kubernetes, members), problems), err
 }

@@ -180,7 +180,7 @@ func TestCordon_IsLiftedOnlyIfTheUpgradeSetIt(t *testing.T) {
 		"cordoned before":                   {before: []func(*v1.Node){cordon}, wantCordoned: true},
 		"uncordoned and cordoned meanwhile": {during: []func(*v1.Node){func(n *v1.Node) { n.Spec.Unschedulable = false }, cordon}, wantCordoned: true},
 		"annotation removed meanwhile":      {during: []func(*v1.Node){func(n *v1.Node) { n.Annotations = nil }}, wantCordoned: true},
-		"drain begun by an earlier release": {before: []func(*v1.Node){releasedTaint}},
+		"a taint without the annotation":    {before: []func(*v1.Node){releasedTaint}},
 		"the same, and cordoned before":     {before: []func(*v1.Node){releasedTaint, cordon}, wantCordoned: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -257,23 +257,6 @@ func TestUpgradeTask_IrreversibleOnlyForPeers(t *testing.T) {
 		p.At = at
 		if o := p.OrderFor(p.Hosts[at].Role, "a"); o.OneWay != want {
 			t.Errorf("%s: got OneWay %t, want %t", p.Hosts[at], o.OneWay, want)
-		}
-	}
-}
-
-// A leader of an earlier release does not know Plan.Held and never clears it, so this test runs no step of the leader.
-func TestCommand_TaskDoesNotDependOnLeaderVersion(t *testing.T) {
-	for _, word := range []string{"resume", "back"} {
-		for _, problem := range []string{"", "does not answer"} {
-			c := newFakeClusterWithDatabase(t, Plan{})
-			c.healthProblemByPeer["b"] = problem
-			stopped := Plan{ID: "id", Stage: Install, Stopped: []string{"it failed"}, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": "1"}}}}
-			must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: stopped.storedPlan()}))
-			p, err := c.coordinator.Command(t.Context(), word, nil)
-			must(t, err)
-			if got, want := p.OrderFor(Peer, "a") != nil, problem == ""; got != want {
-				t.Errorf("%s with the health problem %q on peer b: got a task %t, want %t", word, problem, got, want)
-			}
 		}
 	}
 }

@@ -81,8 +81,6 @@ func (k *Coordinator) refuseRollbackSkew(p Plan) (records.Version, error) {
 			return version, fmt.Errorf("cannot roll back: the Kubernetes version of controld %s is unknown: add its bundle with `controld supply add`", before)
 		case earlier.Version < cluster.Minor:
 			return version, fmt.Errorf("cannot roll back: the upgrade to Kubernetes %s is finished, and controld %s is for %s: first restore the snapshot that `controld upgrade finish` took", cluster.Minor, before, earlier.Version)
-		case earlier.Version > cluster.Minor && len(earlier.Served) == 0:
-			return version, fmt.Errorf("cannot roll back: controld %s cannot emulate Kubernetes %s: first run `controld upgrade finish`", before, cluster.Minor)
 		}
 		if name := p.nodeLeftAhead(nodes, earlier.Version); name != "" {
 			return version, fmt.Errorf("cannot roll back: node %s would stay newer than the peers' Kubernetes %s: first install noded=%s there with apt, or remove the node", name, earlier.Version, before)

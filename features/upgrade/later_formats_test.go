@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/api/security"
-	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/supply/apt"
 )
@@ -38,17 +36,6 @@ func TestBegin_RefusesTheVersionThatWasRolledBack(t *testing.T) {
 	must(t, k.Records.Write(t.Context(), map[string]any{planKey: rollback.storedPlan()}))
 	if _, err := k.Begin(t.Context(), Request{}); !strings.Contains(fmt.Sprint(err), "--to 2") {
 		t.Errorf("got %v, want a refusal", err)
-	}
-}
-
-func TestRollback_ComparesSecurityFormats(t *testing.T) {
-	for declared, wantRefused := range map[int]bool{1: true, 2: false, 10: false} {
-		k := newCoordinatorWithPackage(t, fmt.Sprint("Tripod-Security-Format: ", declared))
-		plan := Plan{ID: "id", Request: Request{To: "3"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": "2"}}}}
-		must(t, k.Records.Write(t.Context(), map[string]any{planKey: plan.storedPlan(), security.Key: security.Record{Format: 2}}))
-		if _, err := k.Command(t.Context(), "back", nil); (err != nil) != wantRefused {
-			t.Errorf("from format 2 to %d: got %v, want refused: %t", declared, err, wantRefused)
-		}
 	}
 }
 

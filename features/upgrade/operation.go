@@ -38,7 +38,7 @@ func (k *Coordinator) Unfinished(ctx context.Context) ([]operation.Status, error
 	return []operation.Status{s}, nil
 }
 
-// unreportedTask returns Unreported. A leader of an earlier release does not set that field when a task times out.
+// unreportedTask returns Unreported. A plan that was stored before 0.2.0 lacks that field after a timeout.
 func (p Plan) unreportedTask() string {
 	isTimeout := func(reason string) bool { return strings.HasPrefix(reason, timeoutPrefix(p.Stage)) }
 	if p.Unreported == "" && p.stageIsDisruptive() && !p.Held && slices.ContainsFunc(p.Stopped, isTimeout) {

@@ -313,7 +313,7 @@ func (p Plan) noteWithdrawnTask(previous Plan) Plan {
 	return p
 }
 
-// timeoutPrefix must not change, because the messages of earlier releases begin with it too.
+// timeoutPrefix must not change, because it identifies a timeout in a stored plan.
 func timeoutPrefix(s Stage) string { return fmt.Sprintf("the stage %q ", s) }
 
 func timeoutMessage(s Stage) string {
@@ -388,7 +388,7 @@ func (p Plan) advanceToHost(at int) Plan {
 	return p
 }
 
-// pausedReason must not change, because earlier releases store it too.
+// pausedReason must not change, because it identifies a pause in a stored plan.
 const pausedReason = "an operator has paused it"
 
 // Paused reports whether an operator stopped the plan.

@@ -42,9 +42,6 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	var supply *upgradepeer.Server
 	all := func() feature.List { return p.features }
 	simulate := func() (*simulation.Simulation, error) { return p.leader.Simulate() }
-	outdatedHosts := func(ctx context.Context, kind operation.Kind) ([]string, records.Version, error) {
-		return supply.Upgrades.OutdatedHosts(ctx, kind, local.Version)
-	}
 
 	if p.snapshots, err = newSnapshots(local, o.metrics); err != nil {
 		return nil, err
@@ -55,18 +52,21 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
 	applications := &applicationspeer.Manager{Peer: local, Secrets: secrets, Server: p.api}
 	storage := cephpeer.New(local, secrets)
-	storage.OutdatedHosts = outdatedHosts
+	storage.OutdatedHosts = func(context.Context, operation.Kind) ([]string, records.Version, error) {
+		plan, err := supply.Upgrades.PlanVersion()
+		return nil, plan, err
+	}
 	hostPower := nodepower.New(local, storage)
 	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
-	fencer := newFencing(local, hostPower, sitePower, outdatedHosts)
+	fencer := newFencing(local, hostPower, sitePower)
 	predictor := whatifpeer.New(local, simulate, fencer, storage)
-	supply = upgradepeer.Open(local, applications, upgradepeer.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Fencing: fencer, Ceph: storage})
+	supply = upgradepeer.Open(local, applications, upgradepeer.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Ceph: storage})
 	p.version = p.newMinorUpgrade(o.Options, applications, supply)
 	supply.Upgrades.Removals, supply.Upgrades.CheckSpace = p.version, p.space.Memory.CheckSpace
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
 	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
 	p.status = status.New(local, all, p.leader.Status)
-	p.security.Connect(hardeningDependencies(local, o.Options, p.certs, outdatedHosts))
+	p.security.Connect(hardeningDependencies(local, o.Options, p.certs))
 	backups := access.New(local)
 	backups.Ceph = storage
 	restores := restore.New(local, backups)

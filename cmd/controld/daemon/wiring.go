@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controllers"
@@ -43,12 +42,8 @@ import (
 	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
-	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
-
-// outdatedHostsFunc returns the hosts whose release does not support a kind of operation.
-type outdatedHostsFunc = func(context.Context, operation.Kind) ([]string, records.Version, error)
 
 func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
 	return snapshots.New(p, snapshot.Config{
@@ -76,10 +71,10 @@ func newEncryption(p *feature.Peer, cas *certs.Manager, quota int64) *encryption
 	return &encryption.Manager{Keyring: keyring, ChangeDocument: cas.Rotator.Change, Leading: p.Raft.IsLeader, Operations: p.Operations, OperatorConfig: p.Config.EncryptionConfig, Quota: quota, Log: p.Log}
 }
 
-func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager, outdatedHosts outdatedHostsFunc) hardening.Dependencies {
+func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager) hardening.Dependencies {
 	return hardening.Dependencies{
 		Version: p.Version, Records: p.Records, Raft: p.Raft,
-		Ready: p.Readiness.Ready, Kube: p.API.CachedNodesAndPods, Operations: p.Operations, OutdatedHosts: outdatedHosts,
+		Ready: p.Readiness.Ready, Kube: p.API.CachedNodesAndPods, Operations: p.Operations,
 		AdmissionConfig: p.Config.AdmissionConfig, PodSecurityDisabled: slices.Contains(p.Config.DisableAdmissionPlugins, podsecurity.Plugin),
 		CheckNextStart: func(s security.Settings) error { return o.nextStartWith(p, s) },
 		PrepareAPI:     p.API.PrepareHardening, HasRecoveryKey: cas.HasRecoveryKey,
@@ -146,7 +141,7 @@ func (p *Peer) newPoweroff(hostPower *nodepower.Manager, runtimeDir string) *pow
 	})
 }
 
-func newFencing(p *feature.Peer, hostPower *nodepower.Manager, sitePower *poweroff.Manager, outdatedHosts outdatedHostsFunc) *fencingpeer.Manager {
+func newFencing(p *feature.Peer, hostPower *nodepower.Manager, sitePower *poweroff.Manager) *fencingpeer.Manager {
 	return fencingpeer.New(fencingpeer.Config{
 		Records: p.Records, ClusterID: p.Raft.ClusterID, AskWitness: fencingpeer.WitnessClient{Target: p.Hosts.Target}.Ask, Log: p.Log,
 		Paused: sitePower.Paused,
@@ -161,7 +156,7 @@ func newFencing(p *feature.Peer, hostPower *nodepower.Manager, sitePower *powero
 			}
 			return off, err
 		},
-		Operations: p.Operations, OutdatedHosts: outdatedHosts,
+		Operations: p.Operations,
 	})
 }
 

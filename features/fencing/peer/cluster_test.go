@@ -19,7 +19,6 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
-	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
@@ -104,9 +103,6 @@ func withCluster(t *testing.T, nodes int, test func(*testing.T, *testCluster)) {
 				Records: kv, ClusterID: c.clusterID.Load, AskWitness: c.askWitness, ConfirmOff: c.confirmOff, Log: slog.New(slog.DiscardHandler),
 				Paused:      c.paused.Load,
 				PeerMatcher: func() func(*corev1.Node) bool { return func(*corev1.Node) bool { return false } },
-				OutdatedHosts: func(context.Context, operation.Kind) ([]string, records.Version, error) {
-					return nil, records.Version{Key: "/plan"}, nil
-				},
 			})
 			if err := c.peers[i].Connect(c.kube, factory); err != nil {
 				t.Fatal(err)

@@ -247,16 +247,15 @@ func TestDisable_FencedNodeMustStillCleanUp(t *testing.T) {
 		c.configure(false, "")
 		c.advance(time.Minute)
 		c.wantState(fencingapi.FencingOff, "n2", "n3")
-		if _, err := c.peers[0].CheckUnused(); err == nil || c.node("n1").Annotations[fencing.Annotation] == "" {
-			t.Errorf("got %v and %v, want fencing to be in use on n1", err, c.node("n1").Annotations)
+		if c.node("n1").Annotations[fencing.Annotation] == "" {
+			t.Errorf("got %v, want fencing to be in use on n1", c.node("n1").Annotations)
 		}
 		c.change(reconnect, "n1")
 		c.advance(4 * time.Second)
 		c.change(disconnect, "n1", "n2", "n3") // Agents are silent once they have released their leases.
 		c.advance(time.Minute)
-		_, err := c.peers[0].CheckUnused()
-		if node, left := c.node("n1"), c.peers[0].leases.names(); err != nil || len(node.Spec.Taints)+len(node.Annotations)+len(left) > 0 {
-			t.Errorf("got %v, %v and the records %q, want no trace of fencing", err, node, left)
+		if node, left := c.node("n1"), c.peers[0].leases.names(); len(node.Spec.Taints)+len(node.Annotations)+len(left) > 0 {
+			t.Errorf("got %v and the records %q, want no trace of fencing", node, left)
 		}
 	})
 }

@@ -18,7 +18,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/machine"
-	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -37,8 +36,6 @@ type Config struct {
 	// ConfirmOff reads a node's BMC, never a cache, and reports whether the host is off. Without a BMC it returns false.
 	ConfirmOff func(ctx context.Context, node string) (bool, error)
 	Operations *operations.Registry
-	// OutdatedHosts describes the hosts whose package predates fencing. The returned version guards the write of the settings.
-	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)
 	// Paused reports whether a site power-off forbids revoking leases.
 	Paused func() bool
 	Log    *slog.Logger

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/api/autoscaling"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -85,20 +84,13 @@ func (m *Manager) tryConfigure(ctx context.Context, request fencingapi.FencingRe
 	if !next.Enabled || current.Enabled {
 		return m.storeSettings(ctx, current, next, version)
 	}
-	outdated, plan, err := m.cfg.OutdatedHosts(ctx, operation.EnableFencing)
-	if err != nil {
-		return fmt.Errorf("cannot enable fencing: %w", err)
-	}
 	next.Epoch, next.leaseSeconds = rand.Text(), cmp.Or(next.leaseSeconds, defaultLeaseSeconds)
 	return m.cfg.Operations.Admit(ctx, operation.EnableFencing, func(ctx context.Context) error {
-		if len(outdated) > 0 {
-			return fmt.Errorf("cannot enable fencing: %s", outdated[0])
-		}
-		return m.storeSettings(ctx, current, next, version, plan)
+		return m.storeSettings(ctx, current, next, version)
 	})
 }
 
-func (m *Manager) storeSettings(ctx context.Context, current, next settings, guards ...records.Version) error {
+func (m *Manager) storeSettings(ctx context.Context, current, next settings, guard records.Version) error {
 	if hostapi.IsDryRun(ctx) {
 		return nil
 	}
@@ -106,34 +98,11 @@ func (m *Manager) storeSettings(ctx context.Context, current, next settings, gua
 	if next.leaseSeconds != current.leaseSeconds {
 		values[leaseTimeKey] = storedLeaseTime{Format: format, Seconds: next.leaseSeconds}
 	}
-	if err := m.cfg.Records.Write(ctx, values, guards...); err != nil {
+	if err := m.cfg.Records.Write(ctx, values, guard); err != nil {
 		return err
 	}
 	m.cfg.Log.Info("changed the fencing settings", "enabled", next.Enabled, "maxFenced", next.maxFenced(), "leaseTime", next.leaseTime())
 	return nil
-}
-
-// CheckUnused returns an error unless fencing is disabled and no node depends on a lease. A write that relies on the
-// result must be guarded by the returned version.
-func (m *Manager) CheckUnused() (records.Version, error) {
-	current, version, err := m.leases.settings()
-	switch {
-	case err != nil || version.Revision == 0:
-		return version, err
-	case current.Enabled:
-		return version, errors.New("fencing is enabled: run `controld fencing disable` first")
-	case !m.cachesSynced():
-		return version, errNotReady
-	}
-	for _, n := range m.allNodes() {
-		if n.err != nil {
-			return version, n.err
-		}
-		if n.revokedOrFenced() || n.Lease.IsArmed() && !autoscaling.Suspended(n.node) {
-			return version, fmt.Errorf("node %s has not released its fencing lease: bring it back, or power it off and delete its Node", n.node.Name)
-		}
-	}
-	return version, nil
 }
 
 // EnabledIn reports whether fencing is enabled in a store that does not serve, such as a snapshot. s may be nil.

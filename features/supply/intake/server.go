@@ -64,7 +64,7 @@ func (s Server) currentKeys(ctx context.Context) (signingkeys.Store, error) {
 func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
 	var request submission
 	var target any = &request
-	if r.URL.Path != supply.Path+supply.AddVerifiedRoute { // the older routes carry no signatures
+	if r.URL.Path != supply.Path+supply.AddVerifiedRoute { // the other routes carry no signatures
 		target = &request.Items
 	}
 	decoder := json.NewDecoder(io.LimitReader(r.Body, supply.SubmissionRoute.MaxRequestBytes))

@@ -66,13 +66,6 @@ func (d *Batch) TrustHostKeys(store signingkeys.Store) (trusted []signingkeys.Ke
 
 // Submit asks the peer to verify the batch's items and add them. The caller must have pushed their blobs.
 func (d *Batch) Submit(ctx context.Context, client supply.Client) error {
-	status, err := client.BlobStoreStatus(ctx)
-	if err != nil {
-		return err
-	}
-	if !status.RecordsSigners { // the daemon has not been restarted since its package was upgraded
-		return client.Add(ctx, d.Items)
-	}
 	sizes := map[digest.Digest]int64{}
 	for _, i := range d.Items {
 		maps.Copy(sizes, i.Blobs)

@@ -17,8 +17,8 @@ const (
 	BundleOrigin = "Tripod"
 	// SuitesField is the field of a bundle's top-level InRelease that lists its suites.
 	SuitesField = "Tripod-Suites"
-	// SuitePackageSuffix replaces ".deb" in a bundle's suites. apt accepts any suffix. controld 0.1.0~991 offers every
-	// .deb file of a bundle to all hosts, and ignores these files.
+	// SuitePackageSuffix replaces ".deb" in a bundle's suites. apt accepts any suffix. It marks a package as one for a
+	// single release even when its index is missing.
 	SuitePackageSuffix = ".sdeb"
 )
 

@@ -48,7 +48,7 @@ func TestReferrers_ListsManifestsBySubject(t *testing.T) {
 	if header, _ := requestWantStatus(t, http.StatusCreated, "PUT", url+"a/manifests/"+digest.FromString(signature).String(), signature); header.Get("OCI-Subject") != subject {
 		t.Errorf("OCI-Subject is %q, want %s", header.Get("OCI-Subject"), subject)
 	}
-	// An earlier release recorded no subjects, and its clients listed referrers under a tag.
+	// These stored items have no subjects, and a client has listed the referrers under a tag.
 	sbom := referrer("test/sbom")
 	listed := v1.Descriptor{Digest: digest.FromString(sbom), Size: int64(len(sbom))}
 	st.Must(t, p.Shelf.Put(listed.Digest, strings.NewReader(sbom)))

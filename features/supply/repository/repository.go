@@ -1,14 +1,13 @@
 // Package repository serves the supply's packages to apt, signed by the cluster.
 //
 // Each suite is a flat repository under suites/SUITE/, with the packages for that release and those for all releases. A
-// suite exists even if the supply has no package for its release. The repository at the root serves hosts that an
-// earlier version of Tripod configured.
+// suite exists even if the supply has no package for its release. The repository at the root has only the packages for all
+// releases.
 package repository
 
 import (
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
@@ -40,7 +39,7 @@ func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error
 	if err != nil {
 		return err
 	}
-	suite := rootSuite(r.UserAgent())
+	suite := supply.AllSuites
 	if rest, ok := strings.CutPrefix(name, "suites/"); ok {
 		suite, name, _ = strings.Cut(rest, "/")
 		name = strings.TrimPrefix(name, "./")
@@ -68,17 +67,6 @@ func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error
 	w.Header().Set("Content-Length", fmt.Sprint(len(text)))
 	_, _ = w.Write(text) // fails only if the client has disconnected
 	return nil
-}
-
-var aptVersionPattern = regexp.MustCompile(`APT-HTTP/\S+ \((\d+\.\d+)`)
-
-// rootSuite returns the suite for a host whose sources name none. Such a host is assumed to run Debian 12, unless its
-// apt has another version than Debian 12's.
-func rootSuite(userAgent string) string {
-	if m := aptVersionPattern.FindStringSubmatch(userAgent); m != nil && m[1] != "2.6" {
-		return supply.AllSuites
-	}
-	return supply.LegacySuite
 }
 
 // servesItem reports whether the repository lists and serves an item.

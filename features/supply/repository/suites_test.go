@@ -39,42 +39,40 @@ func mixedSupply(t *testing.T) *st.Peer {
 	return p
 }
 
-func request(t *testing.T, p *st.Peer, path, aptVersion string) *httptest.ResponseRecorder {
+func request(t *testing.T, p *st.Peer, path string) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
-	r.Header.Set("User-Agent", "Debian APT-HTTP/1.3 ("+aptVersion+") non-interactive")
 	http.StripPrefix("/", Server{Keeper: p.Replicator, Applications: true}).ServeHTTP(w, r)
 	return w
 }
 
 // downloadAll returns the content of every package that the repository at dir lists.
-func downloadAll(t *testing.T, p *st.Peer, dir, aptVersion string) string {
+func downloadAll(t *testing.T, p *st.Peer, dir string) string {
 	var contents []string
-	for entry, err := range apt.Paragraphs(request(t, p, dir+"./Packages", aptVersion).Body) {
+	for entry, err := range apt.Paragraphs(request(t, p, dir+"./Packages").Body) {
 		st.Must(t, err)
-		contents = append(contents, request(t, p, dir+entry.Get("Filename"), aptVersion).Body.String())
+		contents = append(contents, request(t, p, dir+entry.Get("Filename")).Body.String())
 	}
 	return strings.Join(contents, " ")
 }
 
 func TestSuites_EachHostGetsOnlyItsRelease(t *testing.T) {
 	p := mixedSupply(t)
-	for _, tc := range []struct{ dir, aptVersion, want string }{
-		{"/suites/debian-bookworm/", "2.6.1", "kubectl libc-12 shop tool tzdata"},
-		{"/suites/debian-trixie/", "3.0.3", "kubectl libc-13 shop tool tzdata"},
-		{"/suites/ubuntu-jammy/", "2.4.13", "kubectl shop tool"},
-		{"/", "2.6.1", "kubectl libc-12 shop tool tzdata"},
-		{"/", "2.4.13", "kubectl shop tool"},
+	for _, tc := range []struct{ dir, want string }{
+		{"/suites/debian-bookworm/", "kubectl libc-12 shop tool tzdata"},
+		{"/suites/debian-trixie/", "kubectl libc-13 shop tool tzdata"},
+		{"/suites/ubuntu-jammy/", "kubectl shop tool"},
+		{"/", "kubectl shop tool"},
 	} {
-		if got := downloadAll(t, p, tc.dir, tc.aptVersion); got != tc.want {
-			t.Errorf("%s with apt %s: got %q, want %q", tc.dir, tc.aptVersion, got, tc.want)
+		if got := downloadAll(t, p, tc.dir); got != tc.want {
+			t.Errorf("%s: got %q, want %q", tc.dir, got, tc.want)
 		}
 	}
-	if got := request(t, p, "/suites/debian-trixie/pool/"+digest.FromString("libc-12").Encoded()+"/libc6.deb", "3.0.3").Code; got != http.StatusNotFound {
+	if got := request(t, p, "/suites/debian-trixie/pool/"+digest.FromString("libc-12").Encoded()+"/libc6.deb").Code; got != http.StatusNotFound {
 		t.Errorf("a package from the previous release's lists: got status %d, want 404", got)
 	}
 }
 
-func TestSuites_EarlierPeersSeeNoSuiteRecord(t *testing.T) {
+func TestSuites_RecordsKeepTheirKeys(t *testing.T) {
 	flat, err := records.List[supply.Item](mixedSupply(t).Records, "/tripod/supply/items/")
 	st.Must(t, err)
 	got, want := slices.Sorted(maps.Keys(flat)), []string{"kubectl_1_all", "libc6_1_all", "shop_1_all", "tool_1_all"}
@@ -107,7 +105,7 @@ func TestSuites_PinAndRemoveInOneSuite(t *testing.T) {
 		t.Errorf("got %v removed (%v), want %v", got, err, want)
 	}
 	for suite, want := range map[string]string{bookworm: "kubectl shop tool", trixie: "kubectl libc-13 shop tool tzdata"} {
-		if got := downloadAll(t, p, "/suites/"+suite+"/", ""); got != want {
+		if got := downloadAll(t, p, "/suites/"+suite+"/"); got != want {
 			t.Errorf("%s: got %q, want %q", suite, got, want)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/backup/peer/snapshots"
-	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
@@ -21,14 +20,13 @@ import (
 type UpgradeDependencies struct {
 	Snapshots *snapshots.Manager
 	Predictor *whatifpeer.Predictor
-	Fencing   *fencingpeer.Manager
 	Ceph      upgrade.Ceph
 }
 
 func (s *Server) newCoordinator(d UpgradeDependencies) *upgrade.Coordinator {
 	return &upgrade.Coordinator{
 		Records: s.Records, Supply: s.Supply, Cluster: upgradeClusterAdapter{Peer: s.Peer, snapshots: d.Snapshots},
-		Drains: d.Predictor.Local, Fencing: d.Fencing, Ceph: d.Ceph, Operations: s.Operations, PKI: s.PKI, ConfigFile: peer.DefaultConfigPath, Log: s.Log,
+		Drains: d.Predictor.Local, Ceph: d.Ceph, Operations: s.Operations, Log: s.Log,
 	}
 }
 

@@ -40,8 +40,6 @@ const (
 
 	// commonSuite has only the packages for all releases. It serves hosts whose release is unknown.
 	commonSuite = "all"
-	// legacySuite is the release of the system packages that a peer without suites serves.
-	legacySuite = "debian-bookworm"
 )
 
 // aptFiles returns apt's configuration files for a host of the given suite, with the sources list last. apt tries the peers
@@ -50,10 +48,7 @@ const (
 // The suite is part of the mirrors' URLs, not of the sources list, from which apt names its package lists. The lists
 // thus stay valid during an upgrade, while an old and a new daemon on one host both write these files.
 func aptFiles(a upkeepapi.Apt, suite string) []atomicfile.File {
-	repository := AptPath
-	if a.ServesSuites {
-		repository += "suites/" + suite + "/"
-	}
+	repository := AptPath + "suites/" + suite + "/"
 	const mark = "# Written by Tripod, and again when its peers change.\n"
 	mirrors, conf, auth, peerAuth := mark, mark, mark, mark
 	for _, p := range a.Peers {
@@ -75,23 +70,19 @@ func aptFiles(a upkeepapi.Apt, suite string) []atomicfile.File {
 		{Path: mirrorsFile, Data: []byte(mirrors), Mode: 0o644},
 		{Path: "/etc/apt/apt.conf.d/60tripod-supply", Data: []byte(conf), Mode: 0o644},
 		{Path: "/etc/apt/auth.conf.d/tripod-supply.conf", Data: []byte(auth), Mode: 0o600},
-		{Path: "/etc/apt/preferences.d/tripod-supply", Data: []byte(mark + aptPreferences(a, suite)), Mode: 0o644},
+		{Path: "/etc/apt/preferences.d/tripod-supply", Data: []byte(mark + aptPreferences(a)), Mode: 0o644},
 		{Path: sourcesFile, Data: []byte(sources), Mode: 0o644},
 	}...)
 }
 
-// aptPreferences returns the apt pins for a host of the given suite.
-func aptPreferences(a upkeepapi.Apt, suite string) (pins string) {
+// aptPreferences returns the apt pins.
+func aptPreferences(a upkeepapi.Apt) (pins string) {
 	if a.Version != "" {
 		pins += fmt.Sprintf("Package: %s\nPin: version %s\nPin-Priority: 995\n\n", strings.Join(upkeepapi.Own, " "), a.Version)
 	}
 	// Prefer Tripod's transitional package to a distribution's kubectl. A priority below 1000 never replaces an installed
 	// kubectl of a higher version.
 	pins += "Package: kubectl\nPin: version 0.*\nPin-Priority: 991\n"
-	if !a.ServesSuites && suite != legacySuite && suite != commonSuite {
-		// The peer serves Debian 12's packages to every host. The pins above take precedence over this one.
-		pins += "\nPackage: *\nPin: release o=Tripod supply\nPin-Priority: -1\n"
-	}
 	return pins
 }
 

@@ -25,7 +25,7 @@ func runSetupScript(t *testing.T, a upkeepapi.Apt, root, aptOutput string) (stri
 }
 
 func TestApt_ScriptAndAgentFollowOSRelease(t *testing.T) {
-	a := upkeepapi.Apt{Peers: []string{"192.0.2.1:6443", "192.0.2.2:6443"}, CA: []byte("ca"), Keyring: []byte{0, 255}, Password: "node", ServesSuites: true, Suites: []string{"debian-bookworm", "debian-trixie"}}
+	a := upkeepapi.Apt{Peers: []string{"192.0.2.1:6443", "192.0.2.2:6443"}, CA: []byte("ca"), Keyring: []byte{0, 255}, Password: "node", Suites: []string{"debian-bookworm", "debian-trixie"}}
 	byScript, byAgent := t.TempDir(), t.TempDir()
 	for _, tc := range []struct{ osRelease, suite, warning string }{
 		{"ID=debian\nVERSION_CODENAME=bookworm\n", "debian-bookworm", ""},

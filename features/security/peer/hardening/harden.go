@@ -31,9 +31,8 @@ func (m *Manager) harden(ctx context.Context, q securityapi.HardenRequest) (r se
 	if err != nil {
 		return r, err
 	}
-	var plan records.Version
 	if r.Changed {
-		if r.Blockers, plan, err = m.preflight(ctx, want); err != nil {
+		if r.Blockers, err = m.preflight(ctx, want); err != nil {
 			return r, err
 		}
 		r.Warnings = m.warnings()
@@ -53,18 +52,18 @@ func (m *Manager) harden(ctx context.Context, q securityapi.HardenRequest) (r se
 		}
 	}
 	return r, m.deps.Operations.Admit(ctx, operation.Hardening, func(ctx context.Context) error {
-		return m.storeSettings(ctx, previous, want, version, plan)
+		return m.storeSettings(ctx, previous, want, version)
 	})
 }
 
-func (m *Manager) storeSettings(ctx context.Context, previous, want security.Settings, guards ...records.Version) error {
+func (m *Manager) storeSettings(ctx context.Context, previous, want security.Settings, guard records.Version) error {
 	if err := m.deps.PrepareAPI(ctx, false); err != nil {
 		return fmt.Errorf("the security settings were not changed: %w", err)
 	}
 	// The admin group is bound now, so an interrupted command must not cancel the write.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
-	if err := m.deps.Records.Write(ctx, map[string]any{security.Key: security.NewRecord(want)}, guards...); err != nil {
+	if err := m.deps.Records.Write(ctx, map[string]any{security.Key: security.NewRecord(want)}, guard); err != nil {
 		if !previous.Hardened() {
 			// Removing the binding here could lock out the administrator: a write that timed out may still be
 			// committed, and a concurrent command may succeed.
@@ -87,23 +86,19 @@ func (m *Manager) warnings() (warnings []string) {
 	return warnings
 }
 
-// preflight returns the reasons why the cluster cannot apply the settings, and the version of the upgrade plan that it
-// has checked.
-func (m *Manager) preflight(ctx context.Context, want security.Settings) (blockers []string, plan records.Version, err error) {
+// preflight returns the reasons why the cluster cannot apply the settings.
+func (m *Manager) preflight(ctx context.Context, want security.Settings) (blockers []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	if conflict := m.deps.Operations.Check(ctx, operation.Hardening); conflict != nil {
-		return []string{conflict.Error()}, plan, nil //nolint:nilerr // The other checks would report the hosts that are restarting.
-	}
-	if blockers, plan, err = m.deps.OutdatedHosts(ctx, operation.Hardening); err != nil {
-		return nil, plan, err
+		return []string{conflict.Error()}, nil //nolint:nilerr // The other checks would report the hosts that are restarting.
 	}
 	if err := m.deps.CheckNextStart(want); err != nil {
 		blockers = append(blockers, fmt.Sprintf("peer %s would not start again: %v", m.identity.Name, err))
 	}
 	peers, err := m.observePeers(ctx)
 	if err != nil {
-		return nil, plan, err
+		return nil, err
 	}
 	for _, p := range peers {
 		switch {
@@ -127,5 +122,5 @@ func (m *Manager) preflight(ctx context.Context, want security.Settings) (blocke
 		}
 	}
 	slices.Sort(blockers)
-	return blockers, plan, err
+	return blockers, err
 }

@@ -47,8 +47,6 @@ type Dependencies struct {
 	// Kube returns an API client, and all nodes and pods from the informer caches.
 	Kube       func() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error)
 	Operations *operations.Registry
-	// OutdatedHosts describes the hosts whose package predates hardening. The returned version guards the write of the settings.
-	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)
 	// CheckNextStart returns an error if this peer would not start with the given settings.
 	CheckNextStart func(security.Settings) error
 	// PrepareAPI is apiserver.Server.PrepareHardening.

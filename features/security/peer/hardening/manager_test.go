@@ -89,9 +89,6 @@ func (c *fakeCluster) start(i int, stateDir string, phase peer.Phase) {
 		PrepareAPI:     func(context.Context, bool) error { return nil },
 		HasRecoveryKey: func() bool { return true },
 		Operations:     &operations.Registry{Self: member.Name, Records: c.records, Raft: c, Sources: map[operation.Kind]operations.Source{operation.Hardening: m.Unfinished}},
-		OutdatedHosts: func(context.Context, operation.Kind) ([]string, records.Version, error) {
-			return nil, records.Version{Key: "/plan"}, nil
-		},
 	})
 	must(c.t, m.Settle(c.t.Context()))
 	_, err = m.reconcile(c.t.Context())
