@@ -11,7 +11,7 @@
 // that host replaces noded's other work: cluster DNS, routes to other nodes' pods, network policies and failure
 // detection.
 //
-// BASELINE=5edfa3c runs the noded of that release in place of the kubelet and kube-proxy, and writes node-5edfa3c.json.
+// BASELINE=07cc3d6 runs the noded of that release in place of the kubelet and kube-proxy, and writes node-07cc3d6.json.
 // BASELINE can also be the absolute path of a noded binary.
 //
 // # rest

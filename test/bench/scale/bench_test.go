@@ -98,12 +98,6 @@ func TestBench(t *testing.T) {
 
 func startSide(t *testing.T, side string, o options, file *resultFile) *cluster {
 	switch side {
-	case report.Release:
-		binary := os.Getenv("TRIPOD_SCALE_RELEASE")
-		if binary == "" {
-			t.Fatal("TRIPOD_SCALE_RELEASE does not name the released controld: run `make bench-scale`, which builds it")
-		}
-		return newCluster(t, side, plane.ReleaseWithDefaults(t, 3, binary), hollow.ReleasedNoded, o, file)
 	case report.Upstream:
 		c := newCluster(t, side, plane.UpstreamWithDefaults(t, 3), hollow.Kubelet, o, file)
 		c.authorizeKubeProxy()

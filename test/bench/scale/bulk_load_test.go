@@ -126,8 +126,8 @@ func deploymentPlaceholder(final *appsv1.Deployment) *appsv1.Deployment {
 
 // transactionLimits returns the number of changes in a transaction, and the number of concurrent transactions.
 func (c *cluster) transactionLimits() (size, workers int) {
-	if c.side == report.Upstream || c.side == report.Release {
-		// These expect one change per revision. Their informers can resume within a revision, and miss the rest of it.
+	if c.side == report.Upstream {
+		// It expects one change per revision. Its informers can resume within a revision, and miss the rest of it.
 		return 1, 64
 	}
 	return opsPerTransaction, 3

@@ -7,8 +7,7 @@
 // # Variables of make bench-scale and make bench-cost
 //
 //   - SIDES lists the clusters (default cost,tripod,upstream,million). The cluster cost is that of `make bench-cost`.
-//     It and upstream run at one size, of at most 1,000 nodes. The release 5edfa3c can be added, and runs at 100 nodes,
-//     1,000 nodes and the largest size.
+//     It and upstream run at one size, of at most 1,000 nodes.
 //   - CONTROLD names a binary to run instead of this tree's. The hollow nodes are still those of this tree.
 //   - QUIET=1 first measures the largest size with quiet nodes.
 //   - NODES lists the sizes (default 10,100,1000,5000). MILLION_NODES is that of the cluster with one peer (default 10000).

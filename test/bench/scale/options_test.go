@@ -43,8 +43,8 @@ func parseOptions(getenv func(string) string) (options, error) {
 			errs = append(errs, fmt.Errorf("%s has the invalid value %q: use %s", name, got, want))
 		}
 	}
-	subset := func(name string, byDefault []string, others ...string) []string {
-		all, chosen := slices.Concat(byDefault, others), strings.Split(value(name, strings.Join(byDefault, ",")), ",")
+	subset := func(name string, all []string) []string {
+		chosen := strings.Split(value(name, strings.Join(all, ",")), ",")
 		for _, c := range chosen {
 			check(slices.Contains(all, c), name, c, "one or more of "+strings.Join(all, ","))
 		}
@@ -65,7 +65,7 @@ func parseOptions(getenv func(string) string) (options, error) {
 	quiet := value("QUIET", "0")
 	check(quiet == "0" || quiet == "1", "QUIET", quiet, "0 or 1")
 	o := options{
-		sides: subset("SIDES", []string{report.Cost, report.Tripod, report.Upstream, millionSide}, report.Release), parts: subset("PARTS", partNames()),
+		sides: subset("SIDES", []string{report.Cost, report.Tripod, report.Upstream, millionSide}), parts: subset("PARTS", partNames()),
 		millionNodes: nodeCount("MILLION_NODES", value("MILLION_NODES", "10000")), quiet: quiet == "1", podsPerNode: 30, bulkLoad: fill == "store",
 		window: duration("WINDOW", "20s"), stallTimeout: duration("STALL", "3m"), timeLimit: duration("LIMIT", "3h"),
 	}
@@ -79,9 +79,6 @@ func parseOptions(getenv func(string) string) (options, error) {
 // forSide returns the sizes and parts that apply to one side.
 func (o options) forSide(side string) options {
 	switch side {
-	case report.Release: // The tables use only these sizes of the release.
-		largest := slices.Max(o.sizes)
-		o.sizes = slices.DeleteFunc(slices.Clone(o.sizes), func(n int) bool { return n != 100 && n != upstreamNodes && n != largest })
 	case report.Upstream:
 		o.sizes = []int{min(slices.Max(o.sizes), upstreamNodes)}
 	case report.Cost:

@@ -101,18 +101,6 @@ var Noded = Behavior{
 	tripodStreams: true, nodeFeed: true, readsNodeAfterFailure: true, rootCACacheTime: 10 * time.Second,
 }
 
-// ReleasedNoded is the noded of commit 5edfa3c.
-var ReleasedNoded = Behavior{
-	userAgent: "noded/hollow", leaseInterval: 20 * time.Second, pingAfter: 2 * time.Second,
-	watches: slices.Concat(nodedWatches, []watchSpec{{path: nodesPath, clusterWide: true}}),
-	polls: []pollSpec{
-		{path: "/readyz", interval: 15 * time.Second, newConnection: true},
-		{path: "/tripod/v1/authorities", interval: time.Hour},
-	},
-	startupReads:  []string{"/tripod/v1/networks", "/tripod/v1/authorities", resourceSlicesRead},
-	tripodStreams: true, rootCACacheTime: 10 * time.Second,
-}
-
 // Kubelet is upstream's kubelet and kube-proxy, without a network plugin. The nodes need the role system:node-proxier.
 var Kubelet = Behavior{
 	userAgent: "kubelet/hollow", leaseInterval: 10 * time.Second, pingAfter: 30 * time.Second,

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/wait"
-
-	"github.com/tripod-cluster/tripod/api/security"
 )
 
 // The control planes in this file keep the default grace period for nodes, so their nodes must send heartbeats.
@@ -24,12 +22,6 @@ func defaultKeys(more map[string]any) map[string]any {
 func OursWithDefaults(t testing.TB, peers int, more map[string]any) *Plane {
 	t.Helper()
 	return startTripod(t, controld, "ours", peers, defaultSecurityProfile(), defaultKeys(more))
-}
-
-// ReleaseWithDefaults starts the controld binary of a release that has no security profiles.
-func ReleaseWithDefaults(t testing.TB, peers int, binary string) *Plane {
-	t.Helper()
-	return startTripod(t, program{name: controld.name, file: binary}, "release", peers, security.Legacy, defaultKeys(nil))
 }
 
 // UpstreamWithDefaults starts the upstream control plane, and restarts its controllers when they exit. Measure it with

@@ -58,19 +58,10 @@ func (s site) runOnEach(numbers []int, script string) {
 	}))
 }
 
-// bootHosts boots the hosts 1 to n. They get curl if buildBundles has downloaded it for an earlier version.
+// bootHosts boots the hosts 1 to n.
 func (s site) bootHosts(n int) {
 	s.Helper()
 	testbed.Must(s, s.Fleet.Up(s.Context(), n))
-	packages, err := filepath.Glob(filepath.Join(s.State, "curl", "*.deb"))
-	testbed.Must(s, err)
-	for host := 1; host <= n && len(packages) > 0; host++ {
-		var files []string
-		for _, p := range packages {
-			files = append(files, s.copyToHost(host, "curl/"+filepath.Base(p)))
-		}
-		s.Host(host).Run(s, fmt.Sprintf("command -v curl || dpkg -i %s; rm %[1]s", strings.Join(files, " ")))
-	}
 }
 
 // copyToHost copies a file of the testbed's state directory to a host's /srv and returns its path there.

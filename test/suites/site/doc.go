@@ -2,7 +2,7 @@
 // first host gets a bundle, and everything else comes from the cluster's supply and upgrades. `make suite NAME=site` runs the
 // tests on a separate fleet and removes it afterwards.
 //
-// The cluster starts with the packages of an earlier commit. The variable EARLIER selects the commit. With
+// The cluster starts with the packages of the last release. EARLIER selects another one, from 0.2.0 on. With
 // EARLIER=none, -short or -pulls, it starts with the current packages under a lower version. -short also omits the kill
 // and reboot steps.
 //

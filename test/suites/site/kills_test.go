@@ -72,9 +72,8 @@ func (s site) killLeader() {
 }
 
 // startUpgrade starts an upgrade and kills the command, so that the cluster has to continue on its own.
-// Older versions announce the preflight check with "looking whether".
 func (s site) startUpgrade(host int, flags string) {
-	s.Host(host).Run(s, fmt.Sprintf("setsid controld upgrade %s >/tmp/said 2>&1 & until [ -s /tmp/said ]; do sleep 0.01; done; kill -9 $!; grep -e 'running the preflight check' -e 'looking whether' /tmp/said; rm /tmp/said", flags))
+	s.Host(host).Run(s, fmt.Sprintf("setsid controld upgrade %s >/tmp/said 2>&1 & until [ -s /tmp/said ]; do sleep 0.01; done; kill -9 $!; grep -e 'running the preflight check' /tmp/said; rm /tmp/said", flags))
 }
 
 // awaitUnpackScript exits while dpkg is writing a daemon's new binary.

@@ -3,11 +3,9 @@
 package site
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -19,27 +17,23 @@ import (
 
 var pulls = flag.Bool("pulls", false, "measure ten pulls at once, in place of the upgrades")
 
-// defaultEarlierCommit is one of the first commits that could upgrade themselves.
-const defaultEarlierCommit = "bec2dd68737edf2517b256287328468b77e0d5aa"
-
-// lifecycleInputs returns the hosts' release and the names for buildBundles.
-func lifecycleInputs() (release string, bundles []string) {
-	switch commit := cmp.Or(os.Getenv("EARLIER"), defaultEarlierCommit); {
+// lifecycleInputs returns the names for buildBundles.
+func lifecycleInputs() []string {
+	switch commit := os.Getenv("EARLIER"); {
 	case *pulls:
-		return "", []string{"earlier", "registry"}
+		return []string{"earlier", "registry"}
 	case testing.Short():
-		return "", []string{"earlier", "broken-controld"}
+		return []string{"earlier", "broken-controld"}
 	case commit == "none":
-		return "", []string{"earlier", "broken-controld", "broken-noded"}
-	default: // Earlier versions support only Debian 12.
-		return "bookworm", []string{"earlier=" + commit, "broken-controld", "broken-noded"}
+		return []string{"earlier", "broken-controld", "broken-noded"}
+	default:
+		return []string{"earlier=" + commit, "broken-controld", "broken-noded"}
 	}
 }
 
 func TestSite_Lifecycle(t *testing.T) {
-	release, bundles := lifecycleInputs()
-	s := newSite(t, "site", release)
-	s.buildBundles(bundles...)
+	s := newSite(t, "site", "")
+	s.buildBundles(lifecycleInputs()...)
 	s.step("install from a bundle", installFromBundle)
 	s.step("a fourth host joins with one command", func(s site) {
 		s.bootHosts(4)
@@ -85,11 +79,7 @@ func installFromBundle(s site) {
 	s.runOnEach([]int{1, 2, 3}, fmt.Sprintf("apt-get update -qq; %s noded\n%s\nnoded join %s", aptInstallCommand, nodeSettings, s.Host(1).Run(s, "controld token --role node -o token")))
 
 	shop := s.copyToHost(1, "shop.tar")
-	// The earlier version is installed here, and older versions print the second text.
-	untrusted := regexp.MustCompile("not signed by a trusted key|no key that is trusted here")
-	if out := s.Host(1).ExpectFailure(s, "controld supply add "+shop, "/etc/controld/keyrings"); !untrusted.MatchString(out) {
-		s.Fatalf("adding a bundle with an untrusted key: got\n%s\nwant a match of %q", out, untrusted)
-	}
+	s.Host(1).ExpectFailure(s, "controld supply add "+shop, "/etc/controld/keyrings", "not signed by a trusted key")
 	s.Host(1).Run(s, fmt.Sprintf("install -D -t /etc/controld/keyrings %s; controld supply add %s", s.copyToHost(1, "site-key.gpg"), shop))
 	s.Host(3).Run(s, fmt.Sprintf("apt-get update -qq; %s shop=1", aptInstallCommand))
 	s.awaitShopVersion("first")

@@ -1,4 +1,3 @@
-// Package upgrade tests a rolling upgrade from each release to this tree under write load. `make upgrade` runs it. The
-// folder stored holds the on-disk data of a peer of each release. `make upgrade-flat` tests `controld upgrade`
-// from release 5edfa3c.
+// Package upgrade tests a rolling upgrade from the last release to this tree under write load, its rollback, and the
+// refusal of an upgrade from before 0.2.0. The folder stored holds the data that each release wrote.
 package upgrade

@@ -38,26 +38,19 @@ type securityBehavior struct {
 }
 
 var (
-	releasedBehavior = securityBehavior{profiling: true, yearLongTokens: true, privilegedPods: true, apiCBC: true, nodeCBC: true, apiTLS12: true, nodeTLS12: true}
 	standardBehavior = securityBehavior{privilegedPods: true, apiTLS12: true, nodeTLS12: true}
 	cisTLS13Behavior = securityBehavior{seccompDefault: true, podPIDLimit: security.PodPIDLimit}
 )
 
 // checkHardening checks that an upgraded cluster behaves as before, and then applies each profile under load.
-func checkHardening(t *testing.T, bed *testbed.Testbed, alreadyHardened bool) {
+func checkHardening(t *testing.T, bed *testbed.Testbed) {
 	kube := bed.Client(t)
-	initialBehavior := releasedBehavior
-	if alreadyHardened {
-		initialBehavior = standardBehavior
-	} else if out, err := bed.Host(1).Try("controld status"); err != nil || !strings.Contains(out, "`controld harden`") || strings.Contains(out, "encrypted at rest:") {
-		t.Errorf("got the status %q, %v; want exit code 0, no encryption, and the command that hardens the cluster", out, err)
-	}
-	bed.Host(1).Run(t, "controld recovery-key >/dev/null") // the first release created none
+	bed.Host(1).Run(t, "controld recovery-key >/dev/null")
 	preview := harden(t, bed, "--profile cis --dry-run")
 	if len(preview.Warnings) > 0 || !slices.ContainsFunc(preview.Affected, func(a securityapi.AffectedWorkload) bool { return a.Name == "hello" && a.Control == "seccomp" }) {
 		t.Errorf("got the preview %+v, want seccomp for the Deployment hello and no warning", preview)
 	}
-	checkSecurityBehavior(t, bed, "after the upgrade", initialBehavior)
+	checkSecurityBehavior(t, bed, "after the upgrade", standardBehavior)
 
 	written, stop := startStrictClients(t, bed, kube)
 	harden(t, bed, "")

@@ -4,9 +4,7 @@ package upgrade
 
 import (
 	"fmt"
-	"os/exec"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -19,11 +17,8 @@ import (
 // TestUpgrade_RunsMixedAndRollsBack takes a cluster of the last release through `controld upgrade` under write load. It
 // pauses among the peers and among the nodes, finishes, and rolls back.
 func TestUpgrade_RunsMixedAndRollsBack(t *testing.T) {
-	requireHistory(t)
-	release, err := exec.Command("./released", "last").Output()
-	testbed.Must(t, err)
 	bed := testbed.New(t, testbed.Spec{
-		WaitLimit: 5 * time.Minute, Peers: 3, Version: strings.TrimSpace(string(release)), Images: []string{"web", "nginx", "client"}, Demo: true,
+		WaitLimit: 5 * time.Minute, Peers: 3, Version: lastRelease(t), Images: []string{"web", "nginx", "client"}, Demo: true,
 	})
 	operator, app := bed.Host(1), catalog.On(bed)
 	oldVersion, newVersion := controldVersions(t, bed)[0], bed.Local(t, "dpkg-deb --field .tripod/deb/controld_*.deb Version")
@@ -74,7 +69,7 @@ func TestUpgrade_RunsMixedAndRollsBack(t *testing.T) {
 		}
 	}
 
-	// The two versions keep emptyDirs in different places. Only a new container shows whether noded still finds them.
+	// Only a new container shows whether noded still finds the emptyDirs that the other version made.
 	scratchHost.Stop(t)
 	scratchHost.Start(t)
 	for _, pod := range []string{"before-upgrade", "before-rollback"} {

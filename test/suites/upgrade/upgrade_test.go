@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -22,38 +21,31 @@ import (
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
-const (
-	// firstRelease has no tripod-pack, local volumes, load balancers, network policies, applications or supply.
-	firstRelease = "83773f7"
-	// lastFlatRelease is the last release with a flat repository, and without security profiles.
-	lastFlatRelease = "5edfa3c"
-)
+const releasedTool = "../../tools/released"
 
 func requireHistory(t *testing.T) {
 	t.Helper()
-	if out, err := exec.Command("./released", "history").CombinedOutput(); err != nil {
+	if out, err := exec.Command(releasedTool, "history").CombinedOutput(); err != nil {
 		prerequisite.Missing(t, "the released commits: %v: %s", err, out)
 	}
 }
 
-// TestUpgrade_UnderWrites upgrades a cluster of each release, or of RELEASE alone, with apt, one host at a time and
-// under write load. No acknowledged write is lost, writes stall about as long as for a peer restart, pods keep running,
-// and the cluster works afterwards. The cluster is then hardened with no failed request.
-func TestUpgrade_UnderWrites(t *testing.T) {
+// lastRelease returns the last released commit.
+func lastRelease(t *testing.T) string {
+	t.Helper()
 	requireHistory(t)
-	releases := os.Getenv("RELEASE")
-	if releases == "" {
-		out, err := exec.Command("./released", "list").Output()
-		testbed.Must(t, err)
-		releases = string(out)
-	}
-	for release := range strings.FieldsSeq(releases) {
-		t.Run(release, func(t *testing.T) { testUpgradeFrom(t, fmt.Sprintf("%.7s", release)) })
-	}
+	out, err := exec.Command(releasedTool, "last").Output()
+	testbed.Must(t, err)
+	return strings.TrimSpace(string(out))
 }
 
-func testUpgradeFrom(t *testing.T, release string) {
-	bed := testbed.New(t, testbed.Spec{WaitLimit: 5 * time.Minute, Peers: 3, Version: release, Release: "bookworm", Images: []string{"nginx", "client"}, Demo: true})
+// TestUpgrade_UnderWrites upgrades a cluster of the last release with apt, one host at a time and under write load. No
+// acknowledged write is lost, writes stall about as long as for a peer restart, pods keep running, and the cluster works
+// afterwards. The cluster is then hardened with no failed request.
+func TestUpgrade_UnderWrites(t *testing.T) {
+	bed := testbed.New(t, testbed.Spec{
+		WaitLimit: 5 * time.Minute, Peers: 3, Version: lastRelease(t), Release: "bookworm", Images: []string{"nginx", "client"}, Demo: true,
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
 	var peers []*rest.Config
@@ -67,15 +59,12 @@ func testUpgradeFrom(t *testing.T, release string) {
 	}
 	before := controldVersions(t, bed)
 	bed.AwaitNoWarnings(t)
-	app, hasApplication := catalog.On(bed), release != firstRelease
-	var inventory catalog.Inventory
-	if hasApplication {
-		app.AddToSupply(t)
-		app.Install(t, 1)
-		app.Check(t, "before the upgrade", 1)
-		inventory = app.Inventory(t)
-		t.Logf("before the upgrade:\n%s", inventory)
-	}
+	app := catalog.On(bed)
+	app.AddToSupply(t)
+	app.Install(t, 1)
+	app.Check(t, "before the upgrade", 1)
+	inventory := app.Inventory(t)
+	t.Logf("before the upgrade:\n%s", inventory)
 	bed.Local(t, `BUNDLE_RELEASES=bookworm packaging/build-repo .tripod/deb "$TRIPOD_STATE/repo"`)
 	pods := runningContainers(t, ctx, clients[0])
 	w := startWriter(t, peers)
@@ -88,9 +77,6 @@ func testUpgradeFrom(t *testing.T, release string) {
 	failover, _ := w.takeLongestGap()
 
 	for _, h := range bed.Peers() {
-		if release == firstRelease { // It refuses the eviction thresholds that the new noded needs on a shared disk.
-			h.CopyFile(t, "../../fleet/noded.yaml", "/etc/noded/noded.yaml")
-		}
 		h.Run(t, "/srv/repo/setup >/dev/null && apt-get install -y -qq -o Dpkg::Options::=--force-confold --only-upgrade controld noded kubectl >/dev/null")
 		bed.AwaitNoWarnings(t)
 		gap, n := w.takeLongestGap()
@@ -98,10 +84,8 @@ func testUpgradeFrom(t *testing.T, release string) {
 		if gap > 2*failover+5*time.Second { // the machine may be busy with something else
 			t.Errorf("upgrading %s kept writes waiting for %s; a restart of a peer does for %s", h, gap, failover)
 		}
-		if hasApplication {
-			app.Check(t, h.Name()+" upgraded", 1)
-			app.CheckUnchanged(t, inventory)
-		}
+		app.Check(t, h.Name()+" upgraded", 1)
+		app.CheckUnchanged(t, inventory)
 	}
 	after := controldVersions(t, bed)
 	for i := range after {
@@ -120,12 +104,10 @@ func testUpgradeFrom(t *testing.T, release string) {
 		t.Errorf("containers after the upgrade %v, before %v", now, pods)
 	}
 
-	if hasApplication {
-		// The new version must use what the release stored: the volume, and the supply's package and image.
-		bed.Kubectl(t, "-n", catalog.Namespace, "delete", "pod", catalog.VolumePod)
-		app.Install(t, 2)
-		app.Check(t, "after the application's update", 2)
-	}
+	// The new version must use what the release stored: the volume, and the supply's package and image.
+	bed.Kubectl(t, "-n", catalog.Namespace, "delete", "pod", catalog.VolumePod)
+	app.Install(t, 2)
+	app.Check(t, "after the application's update", 2)
 
 	// A rollout exercises the API, the controllers, the scheduler, the node, the network and the Service.
 	k := clients[len(clients)-1]
@@ -172,16 +154,13 @@ func testUpgradeFrom(t *testing.T, release string) {
 	})
 	const snapshot = "/root/before-hardening.db"
 	bed.Host(1).Run(t, "controld snapshot save "+snapshot)
-	alreadyHardened := release != firstRelease && release != lastFlatRelease
-	checkHardening(t, bed, alreadyHardened)
+	checkHardening(t, bed)
 	bed.AwaitNoWarnings(t)
 	if now := runningContainers(t, ctx, k); !slices.Equal(pods, now) {
 		t.Errorf("containers after hardening %v, before %v", now, pods)
 	}
-	if hasApplication {
-		app.Check(t, "after hardening", 2)
-	}
-	checkRestoreUndoesHardening(t, bed, snapshot, alreadyHardened)
+	app.Check(t, "after hardening", 2)
+	checkRestoreUndoesHardening(t, bed, snapshot)
 }
 
 // controldVersions returns the installed controld version of each host.

@@ -1,5 +1,5 @@
 who: first
 sale: true
-# Version 1 has no hook, because an earlier release installs it.
+# Version 1 has no hook.
 preUpgradeURL: ""
 preUpgradeRetries: 0
