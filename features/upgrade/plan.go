@@ -335,7 +335,7 @@ func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
 		switch r, isMember := s.Reports[h.String()]; {
 		case !isMember || p.skipsHost(h):
 		case r.Installed == nil:
-			problems = append(problems, health.CheckPackages.Fail(h.String()+" has no upgrade agent (the first release has none)", "upgrade it manually once"))
+			problems = append(problems, health.CheckPackages.Fail(h.String()+" has no upgrade agent that has reported", "see `journalctl -u '*-upkeep'` on that host"))
 		case r.Order != p.taskID():
 			waits = append(waits, noReportMessage(h))
 		case r.Failed != "" && r.Problem != "":

@@ -39,7 +39,7 @@ type restoreKeys struct {
 	// activeConfig is the text of Keyring.Active.
 	activeConfig []byte
 	// hardened is false if the snapshot uses none of the cluster's own keys. The restored cluster then gets none, because
-	// they would prevent a rollback to an earlier release.
+	// it returns to the legacy profile.
 	hardened bool
 }
 

@@ -26,7 +26,7 @@ type JoinRequest struct {
 type JoinResponse struct {
 	Bundle *pki.Bundle `json:"bundle,omitempty"` // first call only
 	// Encryption is the EncryptionConfiguration with its keys; first call only, and empty
-	// where nothing is encrypted at rest or the peer is of an earlier version.
+	// where nothing is encrypted at rest.
 	Encryption []byte       `json:"encryption,omitempty"`
 	Cluster    peer.Cluster `json:"cluster"`
 	Peers      []string     `json:"peers"` // host:port of the peers' APIs

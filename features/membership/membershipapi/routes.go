@@ -49,7 +49,7 @@ type TokenResponse struct {
 	Expires time.Time `json:"expires"`
 	// Apt is the command that sets a new host's apt up, with a node token whatever the role; "": the supply has no packages.
 	Apt string `json:"apt,omitempty"`
-	// SingleUse confirms TokenRequest.SingleUse, which a controld of an earlier release ignores.
+	// SingleUse confirms TokenRequest.SingleUse. The command of 0.2.0 reads it.
 	SingleUse bool `json:"singleUse,omitempty"`
 }
 

@@ -69,7 +69,7 @@ func TestKubectl_InstallBesideMirrorGivesTripodsVersion(t *testing.T) {
 func TestKubectl_UpgradeAndRollbackAcrossTheRename(t *testing.T) {
 	h := newKubectlHost(t, "0.1")
 	h.run("apt-get -y install controld kubectl")
-	releasedTask := upkeepapi.Task{Packages: upkeepapi.Versions{"controld": "0.3", "kubectl": "0.3"}} // an earlier leader knows no other names
+	releasedTask := upkeepapi.Task{Packages: upkeepapi.Versions{"controld": "0.3", "kubectl": "0.3"}} // it need not name tripod-kubectl
 	h.apply(releasedTask)
 	h.wantKubectl("after the upgrade", "0.3")
 	must(t, h.rollBack())

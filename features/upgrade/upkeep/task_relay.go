@@ -146,7 +146,7 @@ func mergeAptSettings(ctx context.Context, states <-chan upkeepapi.DesiredState,
 func (c TaskRelay) watchDesiredState(ctx context.Context, updates chan<- upkeepapi.DesiredState) {
 	for tag, pause := "", time.Second; ctx.Err() == nil; {
 		w, err := c.Next(ctx, tag)
-		if err != nil { // no peer is reachable, or it runs the first release; other components report that
+		if err != nil { // no peer is reachable; other components report that
 			c.Log.Debug("cannot get this host's desired package state", "err", err)
 			tag = "" // Run then repeats the report, because a restore interrupts the connection but may keep the tag.
 			delay.Sleep(ctx, pause)

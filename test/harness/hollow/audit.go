@@ -58,9 +58,6 @@ func (b Behavior) allowances(o Observation) map[string]allowance {
 	for _, w := range b.watches {
 		add(requestKey("watch", w.path+"?"+w.selectors), 1, 1)
 	}
-	for _, p := range b.polls {
-		periodic("get "+p.path, p.interval, startup)
-	}
 	for _, path := range b.startupReads {
 		add(requestKey("get", path), 1, startup)
 	}

@@ -39,7 +39,6 @@ type Behavior struct {
 	leaseInterval time.Duration
 	pingAfter     time.Duration
 	watches       []watchSpec
-	polls         []pollSpec
 	startupReads  []string
 	// tripodStreams enables the network policy stream and the long poll for package upgrades.
 	tripodStreams bool
@@ -62,12 +61,6 @@ type watchSpec struct {
 	clusterWide bool
 	// custom marks a custom resource, which has no protobuf encoding.
 	custom bool
-}
-
-type pollSpec struct {
-	path          string
-	interval      time.Duration
-	newConnection bool
 }
 
 // scaledInterval lengthens an interval in a large cluster, as noded does.

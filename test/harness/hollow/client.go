@@ -154,19 +154,6 @@ func (c *client) callUntilSuccess(ctx context.Context, kind string, r request) e
 	}
 }
 
-// probe gets a path over a new HTTP/1.1 connection.
-func (c *client) probe(ctx context.Context, path string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+c.currentServer()+path, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := (&http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true}}).Do(req)
-	if err != nil {
-		return err
-	}
-	return resp.Body.Close()
-}
-
 // reschedulePing applies a shorter ping interval to a connection that is waiting for data.
 func (c *client) reschedulePing() {
 	c.mu.Lock()

@@ -71,12 +71,6 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 		feed.CarryWatches(demux)
 		go n.followNodeFeed(running, feed, newState(), &from.nodeFeed)
 	}
-	for _, poll := range n.behavior.polls {
-		repeat(running, rand.N(poll.interval), func() time.Duration {
-			n.poll(running, poll)
-			return poll.interval
-		})
-	}
 	if from.resourceVersion == "" {
 		if err := n.sendStartupRequests(ctx); err != nil {
 			return err
@@ -101,7 +95,7 @@ func (n *node) sendStartupRequests(ctx context.Context) error {
 		requests = append(requests, get(n.expand(path)))
 	}
 	if n.behavior.tripodStreams {
-		requests = append(requests, request{method: http.MethodPost, path: upkeepPath, contentType: runtime.ContentTypeJSON, body: []byte(`{"installed":{"noded":"0.1.0"}}`)})
+		requests = append(requests, request{method: http.MethodPost, path: upkeepPath, contentType: runtime.ContentTypeJSON, body: []byte(`{"installed":{"noded":"0.2.0"}}`)})
 	}
 	for _, r := range requests {
 		if _, err := n.client.callWithRetries(ctx, "startup", r); err != nil {
@@ -109,17 +103,6 @@ func (n *node) sendStartupRequests(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (n *node) poll(ctx context.Context, poll pollSpec) {
-	switch began := time.Now(); {
-	case n.cluster.quiet.Load():
-	case poll.newConnection:
-		err := n.client.probe(ctx, poll.path)
-		n.cluster.Record(http.MethodGet, poll.path, time.Since(began), err)
-	default:
-		_, _ = n.client.call(ctx, poll.path, get(poll.path)) // Stats has the error.
-	}
 }
 
 func (n *node) followPolicies(ctx context.Context, state *streamState) {

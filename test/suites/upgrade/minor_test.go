@@ -29,7 +29,7 @@ spec:
   mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{}"}}]
 `
 
-// TestMinorUpgrade_UnderLoad follows docs/operate/minor-upgrade.md. The earlier release is this tree, in packages that
+// TestMinorUpgrade_UnderLoad follows docs/operate/minor-upgrade.md. The first of its two releases is this tree, in packages that
 // declare Kubernetes 1.36.
 func TestMinorUpgrade_UnderLoad(t *testing.T) {
 	bed := testbed.New(t, testbed.Spec{
