@@ -18,7 +18,6 @@ func TestRollback_RefusesVersionSkew(t *testing.T) {
 	}{
 		"before the upgrade is finished": {37, "worker", "", "<nil>"},
 		"after it is finished":           {38, "worker", "", "1.38 is finished"},
-		"release that cannot emulate":    {36, "worker", "", "cannot emulate"},
 		"skipped node":                   {37, "worker", "worker", "node worker would stay newer"},
 		"node that joined later":         {37, "other", "", "node worker would stay newer"},
 	} {

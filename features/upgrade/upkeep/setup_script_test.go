@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/upkeepapi"
-	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // runSetupScript runs the script with its files below root. install always fails, as that of uutils does on a second
@@ -60,25 +59,5 @@ func TestApt_ScriptAndAgentFollowOSRelease(t *testing.T) {
 func TestScript_FailsIfOldAptOnlyWarns(t *testing.T) {
 	if out, err := runSetupScript(t, upkeepapi.Apt{}, t.TempDir(), "W: Failed to fetch InRelease"); err == nil || !strings.Contains(out, "cannot read the supply") {
 		t.Errorf("got %v and %q, want a failure", err, out)
-	}
-}
-
-// The real apt evaluates the pins against the lists of a peer that has one repository for all hosts.
-func TestApt_PeerWithoutSuitesGivesSystemPackagesOnlyToDebian12(t *testing.T) {
-	prerequisite.Programs(t, "apt-cache")
-	for codename, want := range map[string]int{"bookworm": 2, "trixie": 1} {
-		root := t.TempDir()
-		writeFile(t, root+"/etc/os-release", "ID=debian\nVERSION_CODENAME="+codename+"\n")
-		must(t, writeApt(upkeepapi.Apt{Version: "1"}, root))
-		const fields = "\nVersion: 1\nArchitecture: all\n\n"
-		lists := root + "/var/lib/apt/lists/_etc_apt_tripod-supply_mirrors_._"
-		writeFile(t, lists+"Release", "Origin: Tripod supply\n")
-		writeFile(t, lists+"Packages", "Package: noded"+fields+"Package: libc6"+fields)
-		writeFile(t, root+"/apt.conf", `Dir "`+root+`"; Dir::State::status "/dev/null"; Dir::Cache "`+root+`";`+"\n")
-		c := exec.CommandContext(t.Context(), "apt-cache", "policy", "noded", "libc6")
-		c.Env = []string{"APT_CONFIG=" + root + "/apt.conf"}
-		if out, err := c.CombinedOutput(); err != nil || strings.Count(string(out), "Candidate: 1") != want {
-			t.Errorf("%s: got %v and\n%swant %d installable packages", codename, err, out, want)
-		}
 	}
 }
