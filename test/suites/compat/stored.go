@@ -78,7 +78,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"order.json":  {"features/upgrade/upkeep", "acceptedTask"},
 	"report.json": {"features/upgrade/upkeep", "Report"},
 	"status.json": {"features/timesync", "status"},
-	"time.json":   {"features/timesync", "Settings"},
+	"time.json":   {"api/timeapi", "Settings"},
 	"upkeep.json": {"features/upgrade/upkeep", "DesiredState"},
 
 	".ended":               {"nodeagent", "terminationRecord"},
