@@ -1,12 +1,12 @@
-// Package scale is `make bench-scale`. It grows a control plane with hollow nodes through a series of sizes and
+// Package scale is `make bench NAME=scale`. It grows a control plane with hollow nodes through a series of sizes and
 // measures it at each size. docs/benchmarks/scale.md has the results and the method.
 //
 // Without TRIPOD_BENCH, the tests run every part on a tiny cluster and assert no speed. They also compare the counts of
-// `make bench-cost` with the limits in cost_test.go.
+// `make bench NAME=cost` with the limits in cost_test.go.
 //
-// # Variables of make bench-scale and make bench-cost
+// # Variables of make bench NAME=scale and make bench NAME=cost
 //
-//   - SIDES lists the clusters (default cost,tripod,upstream,million). The cluster cost is that of `make bench-cost`.
+//   - SIDES lists the clusters (default cost,tripod,upstream,million). The cluster cost is that of `make bench NAME=cost`.
 //     It and upstream run at one size, of at most 1,000 nodes.
 //   - CONTROLD names a binary to run instead of this tree's. The hollow nodes are still those of this tree.
 //   - QUIET=1 first measures the largest size with quiet nodes.

@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/tripod-cluster/tripod/packaging/goenv"
 )
 
 const module = "github.com/tripod-cluster/tripod/"
@@ -73,10 +75,10 @@ func loadTree(root, scratch string) (*sourceTree, error) {
 	return t, nil
 }
 
-// goCommand runs the go tool with the caller's GOFLAGS, so that it shares its compiled packages with `make build`.
+// goCommand runs the go tool with the settings of `make build`, so that the two share their compiled packages.
 func (t *sourceTree) goCommand(args ...string) ([]byte, error) {
 	c := exec.Command("go", args...)
-	c.Dir, c.Env = t.root, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false")
+	c.Dir, c.Env = t.root, append(os.Environ(), goenv.Variables()...)
 	var stderr bytes.Buffer
 	c.Stderr = &stderr
 	out, err := c.Output()
