@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
 const (
@@ -52,9 +54,16 @@ func openMount(v Volume) (*mountHandle, error) {
 func (m *mountHandle) close()       { _ = unix.Close(m.fd) }
 func (m *mountHandle) path() string { return "/proc/self/fd/" + strconv.Itoa(m.fd) }
 
-// abortRequests fails the pending requests of an NFS, FUSE, SMB or Ceph file system. A forced unmount does that first,
-// and then gives up because the handle keeps the mount busy.
+// abortRequests fails the pending requests of an NFS, FUSE, SMB or Ceph file system. Only FUSE has a control file for that.
+// For the others, a forced unmount does it first, and then gives up because the handle keeps the mount busy.
 func (m *mountHandle) abortRequests() error {
+	if isFUSE(m.info) {
+		connection, err := mounts.FUSEConnectionOf(m.info) // The handle keeps the device number from being reused.
+		if err != nil {
+			return err
+		}
+		return connection.Abort()
+	}
 	if err := unix.Unmount(m.path(), unix.MNT_FORCE); err != nil && !errors.Is(err, unix.EBUSY) {
 		return fmt.Errorf("abort the requests of %s: %w", m.info.Mountpoint, err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
 const (
@@ -39,7 +40,7 @@ type attachment struct {
 	// DebugDir is the directory of the kernel's CephFS client in debugfs, which exists as long as the client.
 	DebugDir string `json:"debugDir,omitempty"`
 	// Connection is set before a ceph-fuse mount is unmounted.
-	Connection fuseConnection `json:"connection,omitzero"`
+	Connection mounts.FUSEConnection `json:"connection,omitzero"`
 	// Ready means that pods may have written, and Closing that no further pod may use the client.
 	Ready   bool `json:"ready,omitempty"`
 	Closing bool `json:"closing,omitempty"`

@@ -1,11 +1,11 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
@@ -43,14 +43,16 @@ func (s *attachments) connect(ctx context.Context, a *attachment, access cephapi
 	default:
 		address, err = s.fuseClient(a).mount(ctx, access, a.Target)
 	}
-	if err == nil {
-		err = s.register(ctx, a, access, address)
-	}
-	if err == nil && a.Pool == cephapi.Replicated && !spec.rawBlock {
-		err = a.mountImage(ctx, access, spec.fsType, spec.options)
-	}
 	if err != nil {
 		return err
+	}
+	if err := s.register(ctx, a, access, address); err != nil {
+		return err
+	}
+	if a.Pool == cephapi.Replicated && !spec.rawBlock {
+		if err := a.mountImage(ctx, access, spec.fsType, spec.options); err != nil {
+			return err
+		}
 	}
 	a.Ready = true
 	return s.save(a)
@@ -59,7 +61,10 @@ func (s *attachments) connect(ctx context.Context, a *attachment, access cephapi
 // disconnect unmounts a volume, and ends the attachment once its client is gone. It discards unwritten data only if the client
 // can no longer write it. It needs no peer, except to learn that.
 func (s *attachments) disconnect(ctx context.Context, a *attachment) error {
-	a.Closing, a.Connection = true, cmp.Or(a.Connection, fuseConnectionAt(a.Target))
+	a.Closing = true
+	if a.Connection == (mounts.FUSEConnection{}) {
+		a.Connection = fuseConnectionAt(a.Target)
+	}
 	if err := s.save(a); err != nil {
 		return err
 	}
@@ -71,11 +76,13 @@ func (s *attachments) disconnect(ctx context.Context, a *attachment) error {
 		fuse.kill(ctx)
 	}
 	stacked, err := mounts.Below(a.Target)
-	for i := len(stacked) - 1; i >= 0 && (err == nil || errors.Is(err, mounts.ErrUnmountTimeout)); i-- {
-		err = mounts.Unmount(ctx, stacked[i], unmountWait)
-	}
-	if err != nil && !errors.Is(err, mounts.ErrUnmountTimeout) {
+	if err != nil {
 		return err
+	}
+	for _, mountPoint := range slices.Backward(stacked) {
+		if err := mounts.Unmount(ctx, mountPoint, unmountWait); err != nil && !errors.Is(err, mounts.ErrUnmountTimeout) {
+			return err
+		}
 	}
 	if a.Pool == cephapi.Replicated {
 		if err := a.unmapImage(ctx); err != nil {

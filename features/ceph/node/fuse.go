@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
+	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
 var (
@@ -26,7 +27,7 @@ var (
 // fuseClient is the ceph-fuse process of an attachment, which need not exist.
 type fuseClient struct {
 	unit, socket string
-	connection   fuseConnection
+	connection   mounts.FUSEConnection
 }
 
 func (s *attachments) fuseClient(a *attachment) fuseClient {
@@ -48,7 +49,10 @@ func (f fuseClient) mount(ctx context.Context, access cephapi.Access, target str
 		return "", fmt.Errorf("mount the volume with ceph-fuse: %w: see `controld storage`", err)
 	}
 	status, err := f.status(ctx)
-	return status.Address, err
+	if err != nil {
+		return "", err
+	}
+	return status.Address, nil
 }
 
 type fuseStatus struct {
@@ -63,12 +67,18 @@ func (f fuseClient) status(ctx context.Context) (status fuseStatus, _ error) {
 		return status, fmt.Errorf("ask ceph-fuse: %w", err)
 	}
 	defer conn.Close()
-	var length uint32
-	_, err = io.WriteString(conn, `{"prefix": "status"}`+"\x00")
-	if err := errors.Join(err, conn.SetDeadline(time.Now().Add(10*time.Second)), binary.Read(conn, binary.BigEndian, &length)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return status, fmt.Errorf("ask ceph-fuse: %w", err)
 	}
-	return status, json.NewDecoder(io.LimitReader(conn, int64(length))).Decode(&status)
+	if _, err := io.WriteString(conn, `{"prefix": "status"}`+"\x00"); err != nil {
+		return status, fmt.Errorf("ask ceph-fuse: %w", err)
+	}
+	var length uint32
+	if err := binary.Read(conn, binary.BigEndian, &length); err != nil {
+		return status, fmt.Errorf("ask ceph-fuse: %w", err)
+	}
+	err = json.NewDecoder(io.LimitReader(conn, int64(length))).Decode(&status)
+	return status, err
 }
 
 // runs returns true when in doubt.
@@ -79,9 +89,25 @@ func (f fuseClient) runs(ctx context.Context) bool {
 }
 
 // kill discards what the client has not written. The caller checks the result with runs.
+//
+// ceph-fuse runs mount as a child process, which inherits /dev/fuse. If that child waits for its killed parent, the kernel
+// never closes the connection, and the child and the pods' processes would wait forever.
 func (f fuseClient) kill(ctx context.Context) {
 	_, _ = systemctl.Run(ctx, "kill", "--signal=KILL", f.unit)
-	f.connection.abort()
+	_ = f.connection.Abort()
+}
+
+// fuseConnectionAt returns the zero value if it finds no connection. Killing the client is then all that can be done.
+func fuseConnectionAt(mountPoint string) mounts.FUSEConnection {
+	table, err := mounts.Table(mountPoint)
+	if err != nil || len(table) == 0 || !strings.HasPrefix(table[0].FSType, "fuse") {
+		return mounts.FUSEConnection{}
+	}
+	connection, err := mounts.FUSEConnectionOf(table[0])
+	if err != nil {
+		return mounts.FUSEConnection{}
+	}
+	return connection
 }
 
 // isDisconnected reports whether a FUSE mount has lost its process, or the cleanup after fencing has aborted it.

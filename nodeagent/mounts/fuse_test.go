@@ -1,7 +1,6 @@
-package node
+package mounts
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -28,9 +27,7 @@ func TestFUSEConnection_AbortsOnlyItsOwnMount(t *testing.T) {
 	if err := unix.Mount("", "/", "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Mount("fusectl", fuseConnections, "fusectl", 0, ""); err != nil && !errors.Is(err, unix.EBUSY) {
-		t.Fatal(err)
-	}
+	_ = unix.Unmount(fuseConnections, unix.MNT_DETACH) // A host in a container lacks the control files.
 	fd := int(device.Fd())
 	if err := unix.Mount("test", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd)); err != nil {
 		t.Fatal(err)
@@ -41,12 +38,20 @@ func TestFUSEConnection_AbortsOnlyItsOwnMount(t *testing.T) {
 		_, err := unix.Poll(events, 0)
 		return err == nil && events[0].Revents&unix.POLLERR != 0
 	}
-	connection := fuseConnectionAt(dir)
-	fuseConnection{connection.AbortFile, connection.Inode + 1}.abort()
-	if isAborted() {
-		t.Fatal("the connection of an earlier mount with the same name has aborted this one")
+	table, err := Table(dir)
+	if err != nil || len(table) != 1 {
+		t.Fatalf("got the mounts %v and the error %v, want one mount", table, err)
 	}
-	if connection.abort(); !isAborted() {
-		t.Errorf("%+v is not aborted", connection)
+	connection, err := FUSEConnectionOf(table[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, other := range []FUSEConnection{{}, {AbortFile: connection.AbortFile, Inode: connection.Inode + 1}} {
+		if err := other.Abort(); err != nil || isAborted() {
+			t.Fatalf("got the error %v, or %+v has aborted another connection", err, other)
+		}
+	}
+	if err := connection.Abort(); err != nil || !isAborted() {
+		t.Errorf("got the error %v, or %+v is not aborted", err, connection)
 	}
 }
