@@ -7,7 +7,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// The routes with which a peer sets Ceph up on a node's host. Each can be repeated, except that a disk is added only once.
+// The routes with which a peer sets Ceph up on a node's host. Each can be repeated.
 var (
 	InspectRoute = hostRoute[InspectRequest, HostState]("inspect")
 	InstallRoute = hostRoute[InstallRequest, hostapi.None]("install")
@@ -77,6 +77,8 @@ type OSDConfig struct {
 	Device       string `json:"device"`
 	Memory       int64  `json:"memory"`
 	BootstrapKey string `json:"bootstrapKey"`
+	// UUID becomes that of the OSD, so that a repeated request returns the same one. 0.2.0 neither sends nor reads it.
+	UUID string `json:"uuid,omitempty"`
 }
 
 // RetireRequest names an OSD, or without one the host's monitor, manager and metadata server.

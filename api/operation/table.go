@@ -49,7 +49,8 @@ type Rule struct {
 var Table = []Rule{
 	{
 		Kind: Upgrade, Title: "an upgrade", Details: "controld upgrade status",
-		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower, MinorUpgrade}, WaitsFor: []Kind{Poweroff}, IgnoresUnreadable: true,
+		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower, MinorUpgrade, StorageChange},
+		WaitsFor:      []Kind{Poweroff}, IgnoresUnreadable: true,
 	},
 	{
 		Kind: Hardening, Title: "a change of the security settings", Details: "controld status",
@@ -61,11 +62,12 @@ var Table = []Rule{
 	},
 	{
 		Kind: Readdress, Title: "an address change", Details: "controld readdress",
-		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, PeerPower, MinorUpgrade}, WithoutQuorum: true, IgnoresUnreadable: true,
+		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, PeerPower, MinorUpgrade, StorageChange},
+		WithoutQuorum: true, IgnoresUnreadable: true,
 	},
 	{
 		Kind: PeerPower, Title: "a power-off or power cycle of a peer or Ceph host", Details: "controld status",
-		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, Readdress, MinorUpgrade},
+		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, Readdress, MinorUpgrade, StorageChange},
 	},
 	{
 		Kind: MinorUpgrade, Title: "a change of the Kubernetes version", Details: "controld status",
@@ -78,7 +80,10 @@ var Table = []Rule{
 	{Kind: Backup, Title: "a backup", Details: "controld backup status", RefusedDuring: []Kind{Upgrade, Readdress, Poweroff, BackupVerify}},
 	{Kind: BackupVerify, Title: "a verification of the backups", Details: "controld backup status", RefusedDuring: []Kind{Poweroff, Backup}},
 	{Kind: VolumeRestore, Title: "a restore of volumes", Details: "controld backup status"},
-	{Kind: StorageChange, Title: "a change of Ceph's hosts or disks", Details: "controld storage", RefusedDuring: []Kind{Readdress, Poweroff}, RefusedUntilDone: []Kind{Upgrade}},
+	{
+		Kind: StorageChange, Title: "a change of Ceph's hosts or disks", Details: "controld status",
+		RefusedDuring: []Kind{Readdress, PeerPower, Poweroff}, RefusedUntilDone: []Kind{Upgrade},
+	},
 	{Kind: Poweroff, Title: "a power-off of the site", Details: "controld status", WithoutQuorum: true},
 }
 

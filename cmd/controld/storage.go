@@ -74,7 +74,7 @@ func changeStorage[Request any](c *cobra.Command, route hostapi.Route[Request, h
 			var step cephapi.Progress
 			switch err := steps.Decode(&step); {
 			case err != nil:
-				return fmt.Errorf("the change was interrupted: %w: run the command again to continue it", err)
+				return fmt.Errorf("the command was interrupted, but the change may continue: %w: run the command again to complete it", err)
 			case step.Error != "":
 				return errors.New(step.Error)
 			case step.Done:
@@ -103,8 +103,9 @@ nodes, and create the StorageClasses replicated and shared. The packages come
 from a bundle that was built with WITH=ceph. Each of the nodes reserves 3 GiB of
 memory. Volumes work once three hosts have a disk.
 
-Run the command again to continue after an interruption. To replace a host, name
-the new one in its place. The exit code is 2 if there is a warning.`,
+The setup continues if the command is interrupted. Run the command again to
+follow it, or to complete it after a failure. To replace a host, name the new
+one in its place. The exit code is 2 if there is a warning.`,
 		Example:           "  controld storage enable server1 server2 server3",
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.ExactArgs(3),

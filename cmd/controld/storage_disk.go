@@ -62,7 +62,8 @@ func storageDiskAddCommand() *cobra.Command {
 		Use:   "add NODE DEVICE",
 		Short: "Give an empty disk to Ceph",
 		Long: `Create an OSD on an empty disk of any node. A disk that holds anything is
-refused. For a trial, DEVICE can be a sparse file of at least 5 GiB.`,
+refused. For a trial, DEVICE can be a sparse file of at least 5 GiB. The change
+continues if the command is interrupted. Run the command again to follow it.`,
 		Example:           "  controld storage disk add server1 /dev/sdb",
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.ExactArgs(2),
@@ -85,8 +86,9 @@ func storageDiskRemoveCommand() *cobra.Command {
 		Use:   "remove ID",
 		Short: "Move a disk's data elsewhere, and remove the disk from Ceph",
 		Long: `Wait until all data has three copies without a disk, and then remove it. The disk
-may have failed. It is not erased. Add its replacement first. Run the command
-again to continue after an interruption. The exit code is 2 if there is a
+may have failed. It is not erased. Add its replacement first. The removal
+continues if the command is interrupted. Run the command again to follow it, or
+see "controld status" for how to cancel it. The exit code is 2 if there is a
 warning.`,
 		Example:           "  controld storage disk remove 2",
 		ValidArgsFunction: cli.Values(),

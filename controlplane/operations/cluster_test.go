@@ -33,6 +33,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/features/backup/peer/coordinator"
+	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
 	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
 	networkspeer "github.com/tripod-cluster/tripod/features/networks/peer"
 	"github.com/tripod-cluster/tripod/features/power"
@@ -91,6 +92,7 @@ type testPeer struct {
 	fencing   *fencingpeer.Manager
 	networks  *networkspeer.Manager
 	backups   coordinator.Runs
+	storage   cephpeer.ChangeStore
 }
 
 func (c *cluster) ID() uint64                                      { return 1 }
@@ -231,7 +233,9 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 		Snapshot:     func(context.Context) (string, error) { return "", nil },
 	})
 	p.backups = coordinator.Runs{Records: c.records, Operations: registry, ClusterID: c.ClusterID}
+	p.storage = cephpeer.ChangeStore{Records: c.records, Operations: registry, ClusterID: c.ClusterID, UpgradePlan: p.upgrades.PlanVersion}
 	registry.Sources = map[operation.Kind]operations.Source{
+		operation.StorageChange: p.storage.Unfinished,
 		operation.MinorUpgrade:  minor.Unfinished,
 		operation.Upgrade:       p.upgrades.Unfinished,
 		operation.Hardening:     settings.Unfinished,

@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/autoscaling"
+	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
 	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/features/networks/networksapi"
 	"github.com/tripod-cluster/tripod/features/power/powerapi"
@@ -63,9 +65,10 @@ var starters = map[operation.Kind]starter{
 	operation.VolumeRestore: func(ctx context.Context, p *testPeer) error {
 		return p.registry.Check(ctx, operation.VolumeRestore)
 	},
-	// A change of the storage needs Ceph, so this only asks for its admission.
+	// The preflight check needs Ceph, so this begins with the admission.
 	operation.StorageChange: func(ctx context.Context, p *testPeer) error {
-		return p.registry.Check(ctx, operation.StorageChange)
+		_, err := p.storage.Begin(ctx, cephpeer.Change{Request: cephpeer.ChangeRequest{RemoveDisk: &cephapi.RemoveDiskRequest{ID: 1}}})
+		return err
 	},
 	operation.Upgrade: func(ctx context.Context, p *testPeer) error {
 		if _, err := p.upgrades.Begin(ctx, upgrade.Request{System: true}); err != nil {

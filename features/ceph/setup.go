@@ -65,8 +65,11 @@ const monitorPingInterval, monitorPingTimeout = "2", "6"
 // CreatePools creates a pool for RBD and a file system unless they exist. It needs no OSDs.
 func (c Client) CreatePools(ctx context.Context, blockPool, fileSystem string) error {
 	existing, err := query[[]struct{ Name string }](ctx, c, "ceph", "fs", "ls")
-	if err != nil || slices.Contains(existing, struct{ Name string }{fileSystem}) { // The file system is created last.
+	if err != nil {
 		return err
+	}
+	if slices.Contains(existing, struct{ Name string }{fileSystem}) { // The file system is created last.
+		return nil
 	}
 	metadata, data := fileSystem+".meta", fileSystem+".data"
 	commands := [][]string{
@@ -95,10 +98,13 @@ func (c Client) Contents(ctx context.Context) (pools, fileSystems []string, err 
 		return nil, nil, fmt.Errorf("list Ceph's pools: %w", err)
 	}
 	all, err := query[[]struct{ Name string }](ctx, c, "ceph", "fs", "ls")
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, fs := range all {
 		fileSystems = append(fileSystems, fs.Name)
 	}
-	return pools, fileSystems, err
+	return pools, fileSystems, nil
 }
 
 // RemoveMonitor removes a host's monitor, and deletes the keys of its manager and metadata server.
@@ -117,6 +123,26 @@ func (c Client) EmptyDisk(ctx context.Context, id int) error {
 		return err
 	}
 	return c.ceph(ctx, "osd", "out", strconv.Itoa(id))
+}
+
+// DiskWeight returns an OSD's CRUSH weight, which is usually its size in TiB, or 0 if the OSD does not exist. The monitors
+// answer, so the result is current.
+func (c Client) DiskWeight(ctx context.Context, id int) (float64, error) {
+	tree, err := query[struct {
+		Nodes []struct {
+			ID     int
+			Weight float64 `json:"crush_weight"`
+		}
+	}](ctx, c, "ceph", "osd", "tree")
+	if err != nil {
+		return 0, fmt.Errorf("read the weight of the disk %d: %w", id, err)
+	}
+	for _, node := range tree.Nodes {
+		if node.ID == id {
+			return node.Weight, nil
+		}
+	}
+	return 0, nil
 }
 
 // IsDiskNeeded reports whether any data would have fewer copies without an OSD.

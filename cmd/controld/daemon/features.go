@@ -61,6 +61,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	fencer := newFencing(local, hostPower, sitePower)
 	predictor := whatifpeer.New(local, simulate, fencer, storage)
 	supply = upgradepeer.Open(local, applications, upgradepeer.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Ceph: storage})
+	storage.Changes.UpgradePlan = supply.Upgrades.PlanVersion
 	p.version = p.newMinorUpgrade(o.Options, applications, supply)
 	supply.Upgrades.Removals, supply.Upgrades.CheckSpace = p.version, p.space.Memory.CheckSpace
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)

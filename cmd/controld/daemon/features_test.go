@@ -41,7 +41,7 @@ func assembledPeer(t *testing.T) *Peer {
 }
 
 func TestFeatures_EveryOperationHasOneSource(t *testing.T) {
-	count := map[operation.Kind]int{operation.EnableFencing: 1, operation.StorageChange: 1} // They store no progress.
+	count := map[operation.Kind]int{operation.EnableFencing: 1} // It stores no progress.
 	for _, f := range assembledPeer(t).features {
 		for kind := range f.Operations {
 			count[kind]++

@@ -119,7 +119,7 @@ func (a attacher) runNext(term context.Context) bool {
 	switch {
 	case task == attacherTask{}:
 		a.queue.AddAfter(task, refreshInterval)
-		if err == nil && c.MonitorKey == "" {
+		if err == nil && !c.awaitsFirstQuorum() {
 			a.queue.Add(attacherTask{blocklist: true})
 			a.queue.Add(attacherTask{copies: true})
 			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx)) // The status reports a Ceph cluster that does not answer.

@@ -16,6 +16,13 @@ import (
 	"github.com/tripod-cluster/tripod/features/ceph"
 )
 
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // wantText checks that got contains want, or is empty if want is.
 func wantText(t *testing.T, name, got, want string) {
 	t.Helper()

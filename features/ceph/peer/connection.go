@@ -47,6 +47,10 @@ type connection struct {
 	callTimeout time.Duration
 }
 
+// awaitsFirstQuorum reports whether `controld storage enable` has stored a new Ceph cluster that does not answer yet. It
+// outlasts a failed change, and 0.2.0 stores it in the same way.
+func (c connection) awaitsFirstQuorum() bool { return c.MonitorKey != "" }
+
 func (c connection) client() ceph.Client {
 	return ceph.Client{Monitors: slices.SortedFunc(maps.Values(c.Monitors), netip.AddrPort.Compare), User: c.User, Key: ceph.Key(c.Key), CallTimeout: c.callTimeout}
 }
@@ -96,7 +100,7 @@ func (m *Manager) save(ctx context.Context, c *connection, guards ...records.Ver
 // refresh stores the current monitors and hosts of Ceph.
 func (m *Manager) refresh(ctx context.Context) error {
 	c, err := m.connection()
-	if err != nil || c.MonitorKey != "" {
+	if err != nil || c.awaitsFirstQuorum() {
 		return err
 	}
 	monitors, err := c.client().MonitorMap(ctx)
@@ -104,8 +108,11 @@ func (m *Manager) refresh(ctx context.Context) error {
 		return err
 	}
 	daemons, err := c.client().Daemons(ctx)
-	if err != nil || len(monitors.Addresses) == 0 || maps.Equal(monitors.Addresses, c.Monitors) && slices.Equal(daemons.Hosts(), c.Hosts) {
+	if err != nil {
 		return err
+	}
+	if len(monitors.Addresses) == 0 || maps.Equal(monitors.Addresses, c.Monitors) && slices.Equal(daemons.Hosts(), c.Hosts) {
+		return nil
 	}
 	c.Monitors, c.Hosts = monitors.Addresses, daemons.Hosts()
 	if err := m.save(ctx, &c); !errors.Is(err, records.ErrChanged) {

@@ -8,11 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/uuid"
+
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
-	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -32,7 +33,7 @@ func (m *Manager) ownCluster(ctx context.Context) (connection, []cephapi.Disk, e
 		return c, nil, err
 	case !c.SetUpByTripod:
 		return c, nil, errors.New("this Ceph cluster was not set up by `controld storage enable`: manage its disks with its own tools")
-	case c.MonitorKey != "":
+	case c.awaitsFirstQuorum():
 		return c, nil, errors.New("the setup of Ceph is not complete: run `controld storage enable` again")
 	}
 	if err := m.Operations.Check(ctx, operation.StorageChange); err != nil {
@@ -41,10 +42,13 @@ func (m *Manager) ownCluster(ctx context.Context) (connection, []cephapi.Disk, e
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout) // A new manager takes some time to start.
 	defer cancel()
 	all, silent, err := c.disks(ctx)
+	if err != nil {
+		return c, nil, err
+	}
 	for i := range all {
 		all[i].Up = all[i].Up && !slices.Contains(silent, all[i].ID)
 	}
-	return c, all, err
+	return c, all, nil
 }
 
 func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, report progress) error {
@@ -57,43 +61,73 @@ func (m *Manager) addDisk(ctx context.Context, request cephapi.AddDiskRequest, r
 	if request.Memory < cephapi.AdvisedDiskMemory {
 		report(fmt.Sprintf("With less than %s of memory, the disk can be very slow.", disks.Bytes(cephapi.AdvisedDiskMemory)))
 	}
+	preflight := func(ctx context.Context) (Change, error) { return m.checkAddDisk(ctx, request) }
+	return m.beginAndFollow(ctx, ChangeRequest{AddDisk: &request}, preflight, report)
+}
+
+func (m *Manager) checkAddDisk(ctx context.Context, request cephapi.AddDiskRequest) (Change, error) {
 	c, _, err := m.ownCluster(ctx)
 	if err != nil {
-		return err
+		return Change{}, err
 	}
 	monitors, err := c.client().MonitorMap(ctx)
 	if err != nil {
-		return err
+		return Change{}, err
 	}
 	h, err := m.inspect(ctx, request.Node, request.Device)
 	if err != nil {
-		return err
+		return Change{}, err
 	}
 	problems := h.problems(c.FSID, monitors.MinRelease, request.Memory)
 	if h.DiskError != "" {
 		problems = append(problems, fmt.Errorf("node %s: %s", request.Node, h.DiskError))
 	}
-	if err := preflightError(problems); err != nil {
-		return err
-	}
-	if hostapi.IsDryRun(ctx) {
-		return nil
-	}
+	return Change{FSID: c.FSID, Disk: changedDisk{UUID: string(uuid.NewUUID())}}, preflightError(problems)
+}
+
+func (m *Manager) prepareHost(ctx context.Context, request cephapi.AddDiskRequest, report progress) error {
 	report(fmt.Sprintf("Preparing %s on %s.", request.Device, request.Node))
-	c.Monitors = monitors.Addresses
-	key, err := c.client().KeyOf(ctx, "client.bootstrap-osd")
-	if err == nil {
-		_, err = callNode(ctx, m, h.node, cephapi.InstallRoute, cephapi.InstallRequest{Daemons: true})
-	}
-	if err == nil {
-		_, err = callNode(ctx, m, h.node, cephapi.ConfigureRoute, c.configFor(h))
-	}
+	c, err := m.currentConnection(ctx)
 	if err != nil {
 		return err
 	}
-	id, err := callNode(ctx, m, h.node, cephapi.CreateOSDRoute, cephapi.OSDConfig{Device: request.Device, Memory: request.Memory, BootstrapKey: string(key)})
+	h, err := m.findHost(ctx, request.Node)
 	if err != nil {
-		return fmt.Errorf("%w: see whether `controld storage disk list` has the disk", err)
+		return err
+	}
+	if _, err := callNode(ctx, m, h.node, cephapi.InstallRoute, cephapi.InstallRequest{Daemons: true}); err != nil {
+		return err
+	}
+	_, err = callNode(ctx, m, h.node, cephapi.ConfigureRoute, c.configFor(h))
+	return err
+}
+
+// createDisk returns the ID of the new OSD.
+func (m *Manager) createDisk(ctx context.Context, request cephapi.AddDiskRequest, osdUUID string) (int, error) {
+	c, err := m.stepConnection()
+	if err != nil {
+		return 0, err
+	}
+	h, err := m.findHost(ctx, request.Node)
+	if err != nil {
+		return 0, err
+	}
+	key, err := c.client().KeyOf(ctx, "client.bootstrap-osd")
+	if err != nil {
+		return 0, err
+	}
+	config := cephapi.OSDConfig{Device: request.Device, Memory: request.Memory, BootstrapKey: string(key), UUID: osdUUID}
+	id, err := callNode(ctx, m, h.node, cephapi.CreateOSDRoute, config)
+	if err != nil {
+		return 0, fmt.Errorf("%w: see whether `controld storage disk list` has the disk", err)
+	}
+	return id, nil
+}
+
+func (m *Manager) startDisk(ctx context.Context, request cephapi.AddDiskRequest, id int, report progress) error {
+	c, err := m.stepConnection()
+	if err != nil {
+		return err
 	}
 	if err := c.client().SetDiskMemory(ctx, id, request.Memory); err != nil {
 		return err
@@ -113,10 +147,11 @@ func (c connection) awaitDisk(ctx context.Context, id int, node string, timeout 
 	failure := fmt.Errorf("it is not known whether the disk %d has started, because Ceph has not listed its disks: see `controld storage`", id)
 	for {
 		all, err := c.client().Disks(ctx)
-		if slices.ContainsFunc(all, isReady) {
+		switch {
+		case err != nil: // A later call may succeed.
+		case slices.ContainsFunc(all, isReady):
 			return nil
-		}
-		if err == nil {
+		default:
 			failure = fmt.Errorf("the disk %d has not started: open TCP ports 6800 to 7568, and see `journalctl -u ceph-osd@%[1]d` on %s", id, node)
 		}
 		if !delay.Sleep(ctx, time.Second) {
@@ -158,45 +193,80 @@ func checkRemoval(removed cephapi.Disk, all []cephapi.Disk) error {
 }
 
 func (m *Manager) removeDisk(ctx context.Context, request cephapi.RemoveDiskRequest, report progress) error {
+	preflight := func(ctx context.Context) (Change, error) { return m.checkRemoveDisk(ctx, request.ID) }
+	return m.beginAndFollow(ctx, ChangeRequest{RemoveDisk: &request}, preflight, report)
+}
+
+func (m *Manager) checkRemoveDisk(ctx context.Context, id int) (Change, error) {
 	c, all, err := m.ownCluster(ctx)
+	if err != nil {
+		return Change{}, err
+	}
+	i := slices.IndexFunc(all, func(d cephapi.Disk) bool { return d.ID == id })
+	if i < 0 {
+		return Change{}, fmt.Errorf("there is no disk %d: see `controld storage disk list`", id)
+	}
+	if err := checkRemoval(all[i], all); err != nil {
+		return Change{}, err
+	}
+	weight, err := c.client().DiskWeight(ctx, id)
+	if err != nil {
+		return Change{}, err
+	}
+	return Change{FSID: c.FSID, Disk: changedDisk{ID: id, Host: all[i].Host, Weight: weight}}, nil
+}
+
+func (m *Manager) emptyDisk(ctx context.Context, id int) error {
+	c, err := m.stepConnection()
 	if err != nil {
 		return err
 	}
-	isRemoved := func(d cephapi.Disk) bool { return d.ID == request.ID }
-	i := slices.IndexFunc(all, isRemoved)
-	if i < 0 {
-		return fmt.Errorf("there is no disk %d: see `controld storage disk list`", request.ID)
+	return c.client().EmptyDisk(ctx, id)
+}
+
+// inspectRemovedDisk asks Ceph how far it has got with moving a disk's data.
+func (m *Manager) inspectRemovedDisk(ctx context.Context, id int) stepResult {
+	c, err := m.connection()
+	if err != nil {
+		return stepResult{err: err}
 	}
-	disk := all[i]
-	if err := checkRemoval(disk, all); err != nil || hostapi.IsDryRun(ctx) {
-		return err
+	c.callTimeout = 2 * connectTimeout
+	weight, err := c.client().DiskWeight(ctx, id)
+	if err != nil {
+		return stepResult{err: err}
 	}
-	if err := c.client().EmptyDisk(ctx, disk.ID); err != nil {
-		return err
+	if weight > 0 {
+		return stepResult{diskHasWeight: true}
 	}
-	for shown := ""; disk.Host != ""; {
-		needed, err := c.client().IsDiskNeeded(ctx, disk.ID)
-		if !needed {
-			break
-		}
-		state := "Waiting until all data has three copies on the other disks."
-		if all, _ := c.client().Disks(ctx); err == nil && slices.ContainsFunc(all, isRemoved) && disk.Up {
-			state = fmt.Sprintf("Moving the data of the disk %d: %d placement groups remain.", disk.ID, all[slices.IndexFunc(all, isRemoved)].PlacementGroups)
-		} else if err != nil {
-			state = fmt.Sprintf("Waiting for Ceph: %v", err)
-		}
-		if state != shown {
-			report(state)
-		}
-		if shown = state; !delay.Sleep(ctx, diskPollInterval) {
-			return ctx.Err()
-		}
+	needed, err := c.client().IsDiskNeeded(ctx, id)
+	if err != nil || !needed {
+		return stepResult{err: err}
+	}
+	all, err := c.client().Disks(ctx)
+	if err != nil { // The list only shows the progress.
+		return stepResult{diskIsNeeded: true}
+	}
+	return stepResult{diskIsNeeded: true, disks: all}
+}
+
+// purgeDisk checks the weight first, because Ceph may have given the ID to a new disk before the step is repeated.
+func (m *Manager) purgeDisk(ctx context.Context, disk changedDisk, report progress) stepResult {
+	c, err := m.stepConnection()
+	if err != nil {
+		return stepResult{err: err}
+	}
+	weight, err := c.client().DiskWeight(ctx, disk.ID)
+	if err != nil {
+		return stepResult{err: err}
+	}
+	if weight > 0 {
+		return stepResult{diskHasWeight: true}
 	}
 	if disk.Host != "" {
 		m.retire(ctx, disk.Host, cephapi.RetireRequest{FSID: c.FSID, OSD: &disk.ID}, report)
 	}
-	if err := c.client().PurgeDisk(ctx, disk); err != nil {
-		return err
+	if err := c.client().PurgeDisk(ctx, cephapi.Disk{ID: disk.ID, Host: disk.Host}); err != nil {
+		return stepResult{err: err}
 	}
-	return m.refresh(ctx)
+	return stepResult{err: m.refresh(ctx)}
 }

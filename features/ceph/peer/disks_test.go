@@ -14,7 +14,8 @@ func TestAddDisk_SaysThatLittleMemoryIsSlow(t *testing.T) {
 	for memory, want := range map[int64]string{cephapi.AdvisedDiskMemory: "", cephapi.AdvisedDiskMemory - 1: "the disk can be very slow"} {
 		var reported string
 		request := cephapi.AddDiskRequest{Node: "a", Device: "/dev/sdb", Memory: memory}
-		err := New(&feature.Peer{}, secretstoretest.New(t)).addDisk(t.Context(), request, func(message string) { reported += message })
+		secrets := secretstoretest.New(t)
+		err := New(&feature.Peer{Records: secrets.Records}, secrets).addDisk(t.Context(), request, func(message string) { reported += message })
 		wantText(t, "error", errorText(err), "has no Ceph")
 		wantText(t, "progress", reported, want)
 	}

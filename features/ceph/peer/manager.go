@@ -22,8 +22,10 @@ import (
 type Manager struct {
 	*feature.Peer
 	secrets *secretstore.Store
-	// changing is held by the command that changes Ceph's hosts or the connection.
-	changing sync.Mutex
+	// connecting is locked by a command that replaces the connection, and locked for reading until a change is stored.
+	connecting sync.RWMutex
+	// Changes needs its UpgradePlan to be set.
+	Changes ChangeStore
 	// Provisioner serves the provisioner while this peer leads.
 	Provisioner *Provisioner
 	// OutdatedHosts describes the peers whose package predates Ceph. The returned version guards the write of a connection.
@@ -38,6 +40,7 @@ type Manager struct {
 // New returns a Manager. It starts nothing.
 func New(local *feature.Peer, secrets *secretstore.Store) *Manager {
 	m := &Manager{Peer: local, secrets: secrets}
+	m.Changes = ChangeStore{Records: local.Records, Operations: local.Operations, ClusterID: func() uint64 { return local.Raft.ClusterID() }}
 	m.Provisioner = &Provisioner{manager: m, deleteCallTimeout: changeWait, changes: map[string]*change{}}
 	return m
 }
@@ -46,7 +49,8 @@ func New(local *feature.Peer, secrets *secretstore.Store) *Manager {
 func (m *Manager) Feature() feature.Feature {
 	return feature.Feature{
 		Tasks:       []feature.Task{{Name: "Ceph health", Run: m.monitorHealth}},
-		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("ceph", m.lead)},
+		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("ceph", m.lead), feature.ReadyAtOnce("ceph-changes", m.leadChanges)},
+		Operations:  feature.Operations{operation.StorageChange: m.Changes.Unfinished},
 		Routes: []hostapi.Handler{
 			hostapi.Handle(cephapi.AttachRoute, m.attach),
 			hostapi.Handle(cephapi.AttachmentsRoute, hostapi.NoRequest(m.attachmentsOfCaller)),
@@ -55,8 +59,8 @@ func (m *Manager) Feature() feature.Feature {
 			hostapi.Handle(cephapi.JobAttachRoute, m.attachForJob),
 			hostapi.Handle(toolsRoute, findTools),
 			hostapi.Handle(cephapi.StatusRoute, hostapi.NoRequest(m.status)),
-			handleChange(m, cephapi.ConnectRoute, m.connect),
-			handleChange(m, cephapi.DisconnectRoute, m.disconnect),
+			handleChange(m, cephapi.ConnectRoute, withoutChanges(m, m.connect)),
+			handleChange(m, cephapi.DisconnectRoute, withoutChanges(m, m.disconnect)),
 			handleChange(m, cephapi.EnableRoute, m.enable),
 			handleChange(m, cephapi.AddDiskRoute, m.addDisk),
 			handleChange(m, cephapi.RemoveDiskRoute, m.removeDisk),
@@ -75,20 +79,17 @@ func (report progress) warnf(format string, args ...any) {
 }
 
 // handleChange streams the progress of a change. An error before the first step is an ordinary error response.
-func handleChange[Request any](m *Manager, route hostapi.Route[Request, hostapi.Raw], change func(context.Context, Request, progress) error) hostapi.Handler {
+func handleChange[Request any](m *Manager, route hostapi.Route[Request, hostapi.Raw], change commandFunc[Request]) hostapi.Handler {
 	return hostapi.HandleRaw(route, func(w http.ResponseWriter, r *http.Request) {
 		request, err := route.Decode(r)
-		if err == nil && m.Identity.Alone {
-			err = errors.New("a test restore must not use the Ceph cluster of the production cluster")
-		}
-		if err == nil && !m.changing.TryLock() {
-			err = errors.New("another `controld storage` command is running on this peer: wait for it, or interrupt it")
-		}
 		if err != nil {
 			route.Errors.Write(w, err)
 			return
 		}
-		defer m.changing.Unlock()
+		if m.Identity.Alone {
+			route.Errors.Write(w, errors.New("a test restore must not use the Ceph cluster of the production cluster"))
+			return
+		}
 		started := false
 		send := func(p cephapi.Progress) { // If writing fails, the request's context ends too.
 			started = true

@@ -40,17 +40,25 @@ func planMonitorChanges(current, wanted map[string]netip.AddrPort, quorum []stri
 }
 
 // replaceMonitors changes one monitor at a time, until the hosts have one each and no other host has.
-func (m *Manager) replaceMonitors(ctx context.Context, c *connection, hosts []host, report progress) error {
+func (m *Manager) replaceMonitors(ctx context.Context, nodes []string, report progress) error {
+	hosts, err := m.findHosts(ctx, nodes)
+	if err != nil {
+		return err
+	}
+	c, err := m.currentConnection(ctx)
+	if err != nil {
+		return err
+	}
 	status, err := c.status(ctx)
 	if err != nil {
 		return err
 	}
 	for _, change := range planMonitorChanges(c.Monitors, monitorAddresses(hosts), status.Quorum) {
 		if change.remove {
-			err = m.removeMonitor(ctx, c, change.host, report)
+			err = m.removeMonitor(ctx, &c, change.host, report)
 		} else {
 			i := slices.IndexFunc(hosts, func(h host) bool { return cephapi.HostOf(h.node.Name) == change.host })
-			err = m.startMonitor(ctx, c, hosts[i], report)
+			err = m.startMonitor(ctx, &c, hosts[i], report)
 		}
 		if err != nil {
 			return err
@@ -88,13 +96,16 @@ func (m *Manager) startMonitor(ctx context.Context, c *connection, h host, repor
 	_, isMember := c.Monitors[name]
 	c.Monitors[name] = netip.AddrPortFrom(h.address, cephapi.MonitorPort)
 	config := c.configFor(h)
-	if config.MonitorKey, config.NewMonitor = string(key), !isMember; c.User == "admin" {
+	config.MonitorKey, config.NewMonitor = string(key), !isMember
+	if c.User == "admin" {
 		config.AdminKey = c.Key
 	}
 	if _, err := callNode(ctx, m, h.node, cephapi.ConfigureRoute, config); err != nil {
 		return err
 	}
-	if err := errors.Join(awaitQuorum(ctx, *c, name), m.refresh(ctx)); err != nil {
+	quorumErr := awaitQuorum(ctx, *c, name)
+	refreshErr := m.refresh(ctx) // A monitor can be a member without being in the quorum.
+	if err := errors.Join(quorumErr, refreshErr); err != nil {
 		return err
 	}
 	return m.startDaemons(ctx, *c, h)

@@ -31,13 +31,16 @@ const (
 // upgrade plan must guard the write of the connection, so it is read before the check for an upgrade.
 func (m *Manager) checkMayConnect(ctx context.Context) (records.Version, error) {
 	outdated, plan, err := m.OutdatedHosts(ctx, operation.StorageChange)
-	if err == nil {
-		err = m.Operations.Check(ctx, operation.StorageChange)
+	if err != nil {
+		return plan, err
 	}
-	if err == nil && len(outdated) > 0 {
-		err = fmt.Errorf("every peer needs a release that supports Ceph:\n%s", strings.Join(outdated, "\n"))
+	if err := m.Operations.Check(ctx, operation.StorageChange); err != nil {
+		return plan, err
 	}
-	return plan, err
+	if len(outdated) > 0 {
+		return plan, fmt.Errorf("every peer needs a release that supports Ceph:\n%s", strings.Join(outdated, "\n"))
+	}
+	return plan, nil
 }
 
 // CheckUnused returns an error with the next step unless the cluster is without Ceph, and the version of the connection.

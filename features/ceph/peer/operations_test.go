@@ -60,7 +60,7 @@ func TestConnect_RefusesAnOutdatedPeer(t *testing.T) {
 	m.OutdatedHosts = func(context.Context, operation.Kind) ([]string, records.Version, error) {
 		return []string{"peer b has version 1 installed"}, records.Version{}, nil
 	}
-	_, _, enableErr := m.planEnable(t.Context(), []string{"a", "b", "c"})
+	_, enableErr := m.checkEnable(t.Context(), []string{"a", "b", "c"})
 	for _, err := range []error{enableErr, m.connect(t.Context(), cephapi.ConnectRequest{}, nil)} {
 		if !strings.Contains(fmt.Sprint(err), "peer b has version 1") {
 			t.Errorf("got %v, want a refusal that names peer b", err)

@@ -43,8 +43,12 @@ func missingTools(results []hostclient.Result[toolsState], report progress) erro
 		case r.Err != nil:
 			report.warnf("it is not known whether peer %s has the package ceph-common, which it needs: %v", r.Host.Name, r.Err)
 		case !r.Value.Installed:
-			missing = append(missing, fmt.Errorf("peer %s cannot manage volumes: run `apt-get install ceph-common` there, and this command again", r.Host.Name))
+			missing = append(missing, missingToolsError(r.Host.Name))
 		}
 	}
 	return errors.Join(missing...)
+}
+
+func missingToolsError(peer string) error {
+	return fmt.Errorf("peer %s cannot manage volumes: run `apt-get install ceph-common` there, and this command again", peer)
 }

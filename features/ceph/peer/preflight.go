@@ -54,17 +54,44 @@ func callNode[Request, Response any](ctx context.Context, m *Manager, node *core
 	}
 }
 
-// inspect collects the facts about a node, and about one of its disks unless device is empty.
-func (m *Manager) inspect(ctx context.Context, name, device string) (h host, _ error) {
+// findHost returns a host with only its node and its address.
+func (m *Manager) findHost(ctx context.Context, name string) (host, error) {
 	kube, err := m.API.Client()
+	if err != nil {
+		return host{}, err
+	}
+	node, err := kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return host{}, fmt.Errorf("%w: see `kubectl get nodes`", err)
+	}
+	address, err := netip.ParseAddr(hostclient.ForNode(node).Address)
+	if err != nil {
+		return host{}, fmt.Errorf("node %s has not reported an IP address: see `controld why node %[1]s`", name)
+	}
+	return host{node: node, address: address}, nil
+}
+
+func (m *Manager) findHosts(ctx context.Context, names []string) ([]host, error) {
+	var hosts []host
+	for _, name := range names {
+		h, err := m.findHost(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		hosts = append(hosts, h)
+	}
+	return hosts, nil
+}
+
+// inspect collects the facts about a node, and about one of its disks unless device is empty.
+func (m *Manager) inspect(ctx context.Context, name, device string) (host, error) {
+	h, err := m.findHost(ctx, name)
 	if err != nil {
 		return h, err
 	}
-	if h.node, err = kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{}); err != nil {
-		return h, fmt.Errorf("%w: see `kubectl get nodes`", err)
-	}
-	if h.address, err = netip.ParseAddr(hostclient.ForNode(h.node).Address); err != nil {
-		return h, fmt.Errorf("node %s has not reported an IP address: see `controld why node %[1]s`", name)
+	kube, err := m.API.Client()
+	if err != nil {
+		return h, err
 	}
 	pods, err := kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + name + ",status.phase!=Succeeded,status.phase!=Failed"})
 	if err != nil {
@@ -77,11 +104,14 @@ func (m *Manager) inspect(ctx context.Context, name, device string) (h host, _ e
 	}
 	sent := time.Now()
 	h.HostState, err = callNode(ctx, m, h.node, cephapi.InspectRoute, cephapi.InspectRequest{Device: device, OpenPort: true})
+	if err != nil {
+		return h, err
+	}
 	h.minOffset, h.maxOffset = time.Until(h.Answered), h.Received.Sub(sent)
 	if h.TestPort != 0 {
 		h.portIsBlocked = ceph.Probe(ctx, []netip.AddrPort{netip.AddrPortFrom(h.address, h.TestPort)})[0] == ceph.Unreachable
 	}
-	return h, err
+	return h, nil
 }
 
 // problems returns why a host cannot join the Ceph cluster fsid with daemons that need the given memory.

@@ -20,13 +20,6 @@ import (
 
 func TestMain(m *testing.M) { cephtest.Main(m) }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestProvisioning(t *testing.T) {
 	cluster := cephtest.Start(t)
 	c := connection{

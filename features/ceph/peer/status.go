@@ -31,7 +31,7 @@ var blockingChecks = []string{"PG_AVAILABILITY", "OSD_FULL", "POOL_FULL", "MDS_A
 
 // warningsOf turns an observation into warnings. Each has its own subject, and so its own start time.
 func warningsOf(c connection, o observation) (warnings []health.Warning) {
-	if c.MonitorKey != "" {
+	if c.awaitsFirstQuorum() {
 		return health.FromMessages(health.CephUnavailable, "", "Ceph is only partly set up: run `controld storage enable` again")
 	}
 	if !o.isVerified() {
@@ -84,7 +84,8 @@ func (c connection) evictionWarnings(ctx context.Context) (warnings []health.War
 		return []health.Warning{health.Newf(health.CephHealthUnknown, "", "it is not known whether Ceph has evicted a volume's client: %v", err)}
 	}
 	for _, a := range evicted {
-		if record, err := c.client().VolumeRecord(ctx, a.Volume); errors.Is(err, ceph.ErrNotFound) || record.Pool == cephapi.Shared {
+		record, err := c.client().VolumeRecord(ctx, a.Volume)
+		if errors.Is(err, ceph.ErrNotFound) || err == nil && record.Pool == cephapi.Shared {
 			continue
 		}
 		warnings = append(warnings, health.Newf(health.CephClientProblem, a.Node,
@@ -213,7 +214,8 @@ func (m *Manager) status(ctx context.Context) (cephapi.Status, error) {
 	return result, nil
 }
 
-// disks returns all OSDs, and the IDs of those that Ceph counts as up although they do not answer.
+// disks returns all OSDs, and the IDs of those that Ceph counts as up although they do not answer. If only the latter are
+// unknown, it returns the OSDs with the error.
 func (c connection) disks(ctx context.Context) (all []cephapi.Disk, silent []int, err error) {
 	if all, err = c.client().Disks(ctx); err != nil {
 		return nil, nil, err

@@ -66,6 +66,7 @@ var keyRules = []keyRule{
 	{"/tripod/operations/", fromSnapshot, ""},
 	{"/tripod/poweroff/", fromSnapshot, ""},
 	{"/tripod/replaced", fromSnapshot, ""},
+	{"/tripod/storage/changes/", fromSnapshot, ""},
 	{"/tripod/upgrade/", fromSnapshot, ""},
 	{"/tripod/upgraded", fromSnapshot, ""},
 	{"/tripod/upgrading", fromSnapshot, ""},

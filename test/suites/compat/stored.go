@@ -31,6 +31,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/replaced":             {"raftfsm", "replacementAgreement"},
 	"/tripod/security":             {"api/security", "Record"},
 	"/tripod/security/peers/":      {"features/security/peer/hardening", "peerReport"},
+	"/tripod/storage/changes/":     {"features/ceph/peer", "Change"},
 	"/tripod/supply/idle":          {"features/supply", "map[string]Idle"},
 	"/tripod/supply/items/":        {"features/supply", "Item"},
 	"/tripod/upgrade/plan":         {"features/upgrade", "storedPlan"},

@@ -86,3 +86,22 @@ func TestCheckFreePercent_RefusesWhatAMonitorWould(t *testing.T) {
 		}
 	}
 }
+
+func TestFindOSD_RecognizesTheOSDOfAnEarlierRequest(t *testing.T) {
+	root := t.TempDir()
+	for id, osdUUID := range map[string]string{"2": "other", "11": "own"} {
+		dir := root + "/osd/ceph-" + id
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(dir+"/fsid", []byte(osdUUID+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if id, found := findOSD(root, "own"); !found || id != 11 {
+		t.Errorf("got the OSD %d (found: %t), want 11", id, found)
+	}
+	if id, found := findOSD(root, "new"); found {
+		t.Errorf("got the OSD %d for a new UUID, want none", id)
+	}
+}

@@ -2,7 +2,6 @@ package daemons
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,8 +65,12 @@ func checkEmpty(ctx context.Context, path string) error {
 		return err
 	}
 	defer disk.Close()
-	if size, err := disk.Seek(0, io.SeekEnd); err != nil || size < minDiskBytes {
-		return errors.Join(err, fmt.Errorf("%s has %s, but Ceph needs at least %s", path, disks.Bytes(size), disks.Bytes(minDiskBytes)))
+	size, err := disk.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
+	if size < minDiskBytes {
+		return fmt.Errorf("%s has %s, but Ceph needs at least %s", path, disks.Bytes(size), disks.Bytes(minDiskBytes))
 	}
 	start := make([]byte, blankBytes)
 	if _, err := disk.ReadAt(start, 0); err != nil {
@@ -84,7 +87,10 @@ func checkEmpty(ctx context.Context, path string) error {
 		return err
 	}
 	volumes, err := run(ctx, append([]string{"lvs", "--noheadings", "--options=devices,lv_tags"}, filter...)...)
-	return cmp.Or(err, checkNoFormerOSD(volumes, configuredFSID(), daemonIDs("osd")))
+	if err != nil {
+		return err
+	}
+	return checkNoFormerOSD(volumes, configuredFSID(), daemonIDs("osd"))
 }
 
 // checkReachable returns an error if a directory keeps the user ceph from a file.
@@ -116,30 +122,67 @@ func checkNoFormerOSD(volumes, fsid string, current []string) error {
 	return nil
 }
 
+var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+// createOSD returns the ID of the OSD with the request's UUID, and creates it unless an earlier request has done that.
 func createOSD(ctx context.Context, c cephapi.OSDConfig) (int, error) {
-	if err := checkDisk(ctx, c.Device); err != nil {
-		return 0, err
+	if c.UUID == "" {
+		c.UUID = string(uuid.NewUUID())
 	}
-	if err := writeFile(ctx, bootstrapKeyring, keyring("client.bootstrap-osd", c.BootstrapKey), 0o600); err != nil {
-		return 0, err
+	if !uuidPattern.MatchString(c.UUID) {
+		return 0, fmt.Errorf("%q is not a UUID", c.UUID)
 	}
-	osdUUID, earlier := string(uuid.NewUUID()), daemonIDs("osd")
-	info, err := os.Stat(c.Device)
-	if err == nil && info.Mode().IsRegular() {
-		err = createOnFile(ctx, c.Device, osdUUID)
-	} else if err == nil {
-		err = runCephVolume(ctx, "lvm", "create", "--bluestore", "--osd-fsid", osdUUID, "--data", c.Device)
-	}
-	if err != nil {
-		return 0, errors.Join(fmt.Errorf("create the OSD: %w", err), removeUnstartedOSDs(ctx, earlier))
-	}
-	for _, id := range daemonIDs("osd") {
-		if number, err := strconv.Atoi(id); err == nil && readFile(daemonDir("osd", id)+"/fsid") == osdUUID {
-			_, err := run(ctx, "systemctl", "enable", "ceph.target", "ceph-osd.target")
-			return number, errors.Join(err, writeFile(ctx, ownDir+"/osd."+id, fmt.Sprintln(c.Memory), 0o644))
+	if _, found := findOSD(dataRoot, c.UUID); !found {
+		if err := createOnEmptyDisk(ctx, c); err != nil {
+			return 0, err
 		}
 	}
-	return 0, errors.New("the new OSD has no directory: see /var/log/ceph/ceph-volume.log")
+	id, found := findOSD(dataRoot, c.UUID)
+	if !found {
+		return 0, errors.New("the new OSD has no directory: see /var/log/ceph/ceph-volume.log")
+	}
+	if err := writeFile(ctx, ownDir+"/osd."+strconv.Itoa(id), fmt.Sprintln(c.Memory), 0o644); err != nil {
+		return 0, err
+	}
+	if _, err := run(ctx, "systemctl", "enable", "ceph.target", "ceph-osd.target"); err != nil {
+		return 0, err
+	}
+	return id, nil
+}
+
+// findOSD returns the ID of the OSD with a UUID. root is Ceph's data directory.
+func findOSD(root, osdUUID string) (id int, found bool) {
+	dirs, _ := filepath.Glob(root + "/osd/ceph-*") // The pattern is valid.
+	for _, dir := range dirs {
+		id, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(dir), "ceph-"))
+		if err == nil && readFile(dir+"/fsid") == osdUUID {
+			return id, true
+		}
+	}
+	return 0, false
+}
+
+func createOnEmptyDisk(ctx context.Context, c cephapi.OSDConfig) error {
+	if err := checkDisk(ctx, c.Device); err != nil {
+		return err
+	}
+	if err := writeFile(ctx, bootstrapKeyring, keyring("client.bootstrap-osd", c.BootstrapKey), 0o600); err != nil {
+		return err
+	}
+	info, err := os.Stat(c.Device)
+	if err != nil {
+		return err
+	}
+	earlier := daemonIDs("osd")
+	if info.Mode().IsRegular() {
+		err = createOnFile(ctx, c.Device, c.UUID)
+	} else {
+		err = runCephVolume(ctx, "lvm", "create", "--bluestore", "--osd-fsid", c.UUID, "--data", c.Device)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("create the OSD: %w", err), removeUnstartedOSDs(ctx, earlier))
+	}
+	return nil
 }
 
 // removeUnstartedOSDs removes what a failed attempt has added to the earlier OSDs, because it would reserve memory. Ceph
@@ -149,13 +192,17 @@ func removeUnstartedOSDs(ctx context.Context, earlier []string) (err error) {
 		if slices.Contains(earlier, id) {
 			continue
 		}
-		_, removeErr := run(ctx, "ceph", "--name=client.bootstrap-osd", "--keyring="+bootstrapKeyring, "osd", "purge-new", id, "--yes-i-really-mean-it")
-		if removeErr == nil {
-			removeErr = retireOSD(ctx, id)
-		}
-		err = errors.Join(err, removeErr)
+		err = errors.Join(err, removeUnstartedOSD(ctx, id))
 	}
 	return err
+}
+
+func removeUnstartedOSD(ctx context.Context, id string) error {
+	_, err := run(ctx, "ceph", "--name=client.bootstrap-osd", "--keyring="+bootstrapKeyring, "osd", "purge-new", id, "--yes-i-really-mean-it")
+	if err != nil {
+		return err
+	}
+	return retireOSD(ctx, id)
 }
 
 // createOnFile follows the long form in Ceph's manual deployment guide, because ceph-volume accepts only block devices.
