@@ -3,7 +3,6 @@ package mounts
 import (
 	"fmt"
 	"os"
-	"runtime"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -20,14 +19,7 @@ func TestFUSEConnection_AbortsOnlyItsOwnMount(t *testing.T) {
 	}
 	defer device.Close()
 	dir := t.TempDir()
-	runtime.LockOSThread() // The thread and its mount namespace end with the test.
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Mount("", "/", "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil {
-		t.Fatal(err)
-	}
-	_ = unix.Unmount(fuseConnections, unix.MNT_DETACH) // A host in a container lacks the control files.
+	_ = unix.Unmount(fuseConnections, unix.MNT_DETACH) // In the tests' namespace only. A container lacks the control files too.
 	fd := int(device.Fd())
 	if err := unix.Mount("test", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd)); err != nil {
 		t.Fatal(err)
