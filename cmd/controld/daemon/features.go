@@ -1,9 +1,6 @@
 package daemon
 
 import (
-	"context"
-
-	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/feeds"
 	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
@@ -30,7 +27,6 @@ import (
 	sitednspeer "github.com/tripod-cluster/tripod/features/sitedns/peer"
 	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
-	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/scheduling/simulation"
 )
 
@@ -52,10 +48,6 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
 	applications := &applicationspeer.Manager{Peer: local, Secrets: secrets, Server: p.api}
 	storage := cephpeer.New(local, secrets)
-	storage.OutdatedHosts = func(context.Context, operation.Kind) ([]string, records.Version, error) {
-		plan, err := supply.Upgrades.PlanVersion()
-		return nil, plan, err
-	}
 	hostPower := nodepower.New(local, storage)
 	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
 	fencer := newFencing(local, hostPower, sitePower)

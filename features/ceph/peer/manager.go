@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/records"
 )
 
 // Manager is the feature.
@@ -28,8 +26,6 @@ type Manager struct {
 	Changes ChangeStore
 	// Provisioner serves the provisioner while this peer leads.
 	Provisioner *Provisioner
-	// OutdatedHosts describes the peers whose package predates Ceph. The returned version guards the write of a connection.
-	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)
 
 	lastWarnings atomic.Pointer[[]health.Warning]
 	// monitorsAnswered is what the last health check found. Only monitorHealth uses it.

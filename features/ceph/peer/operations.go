@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -27,20 +26,14 @@ const (
 	maxConcurrentQueries = 4
 )
 
-// checkMayConnect returns an error if an operation conflicts, or a peer does not support Ceph. The returned version of the
-// upgrade plan must guard the write of the connection, so it is read before the check for an upgrade.
+// checkMayConnect returns an error if an operation conflicts. The returned version of the upgrade plan must guard the write
+// of the connection, so it is read before the check for an upgrade.
 func (m *Manager) checkMayConnect(ctx context.Context) (records.Version, error) {
-	outdated, plan, err := m.OutdatedHosts(ctx, operation.StorageChange)
+	plan, err := m.Changes.UpgradePlan()
 	if err != nil {
 		return plan, err
 	}
-	if err := m.Operations.Check(ctx, operation.StorageChange); err != nil {
-		return plan, err
-	}
-	if len(outdated) > 0 {
-		return plan, fmt.Errorf("every peer needs a release that supports Ceph:\n%s", strings.Join(outdated, "\n"))
-	}
-	return plan, nil
+	return plan, m.Operations.Check(ctx, operation.StorageChange)
 }
 
 // CheckUnused returns an error with the next step unless the cluster is without Ceph, and the version of the connection.

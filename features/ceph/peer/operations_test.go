@@ -1,21 +1,14 @@
 package peer
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"net/netip"
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/api/cephapi"
-	"github.com/tripod-cluster/tripod/api/operation"
-	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
-	"github.com/tripod-cluster/tripod/internal/records"
 )
 
 func connectionWithMonitorOnA() connection {
@@ -51,19 +44,6 @@ func TestMovedMonitors_NeedAnotherAddressAndNoQuorumMembership(t *testing.T) {
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Address: c.address}}}}
 		if got := movedMonitors(connectionWithMonitorOnA(), c.quorum, []*corev1.Node{node}); len(got) != c.want {
 			t.Errorf("%+v: got %v, want %d warnings", c, got, c.want)
-		}
-	}
-}
-
-func TestConnect_RefusesAnOutdatedPeer(t *testing.T) {
-	m := New(&feature.Peer{}, nil)
-	m.OutdatedHosts = func(context.Context, operation.Kind) ([]string, records.Version, error) {
-		return []string{"peer b has version 1 installed"}, records.Version{}, nil
-	}
-	_, enableErr := m.checkEnable(t.Context(), []string{"a", "b", "c"})
-	for _, err := range []error{enableErr, m.connect(t.Context(), cephapi.ConnectRequest{}, nil)} {
-		if !strings.Contains(fmt.Sprint(err), "peer b has version 1") {
-			t.Errorf("got %v, want a refusal that names peer b", err)
 		}
 	}
 }
