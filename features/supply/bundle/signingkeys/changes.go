@@ -2,7 +2,6 @@ package signingkeys
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -65,13 +64,19 @@ func (s Store) add(file string, scope supply.KeyScope, undoRevocation bool) ([]K
 
 // readPublicKeys reads a file that the operator named. It fails if the file has no key, or a private one.
 func readPublicKeys(file string, scope supply.KeyScope) ([]Key, error) {
-	var keys []Key
+	withHint := func(err error) error {
+		return fmt.Errorf("%w: name a public key, such as the FILE.gpg of `tripod-pack key FILE`", err)
+	}
 	content, err := inputlimit.File.ReadFile(file)
-	if err == nil {
-		keys, err = parseKeys(file, scope, splitArmor(content)...)
+	if err != nil {
+		return nil, withHint(err)
+	}
+	keys, err := parseKeys(file, scope, splitArmor(content)...)
+	if err != nil {
+		return nil, withHint(err)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: name a public key, such as the FILE.gpg of `tripod-pack key FILE`", cmp.Or(err, errors.New(file+" contains no key")))
+		return nil, withHint(errors.New(file + " contains no key"))
 	}
 	if slices.ContainsFunc(keys, func(k Key) bool { return k.Keyring.HasPrivateKey() }) {
 		return nil, fmt.Errorf("%s contains a private key, which should not be kept on a peer: add the public key from `gpg --export` instead", file)
@@ -179,7 +184,10 @@ func (s Store) find(nameOrFingerprint string, except ...Key) (Key, error) {
 // writeFile writes a file that the daemon can read, whatever root's umask is.
 func (s Store) writeFile(path string, content []byte) error {
 	for _, dir := range []string{s.Root + siteDir, filepath.Dir(path)} {
-		if err := cmp.Or(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o755)); err != nil {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return err
+		}
+		if err := os.Chmod(dir, 0o755); err != nil {
 			return err
 		}
 	}

@@ -158,10 +158,13 @@ func readKeys(file string, scope supply.KeyScope) ([]Key, error) {
 		return nil, err
 	}
 	keys, err := parseKeys(file, scope, content)
-	if err == nil && len(splitArmor(content)) > 1 {
-		err = fmt.Errorf("%s: only the first key block is trusted: put each block that you trust into its own file", file)
+	if err != nil {
+		return nil, err
 	}
-	return keys, err
+	if len(splitArmor(content)) > 1 {
+		return keys, fmt.Errorf("%s: only the first key block is trusted: put each block that you trust into its own file", file)
+	}
+	return keys, nil
 }
 
 func parseKeys(file string, scope supply.KeyScope, blocks ...[]byte) (keys []Key, err error) {
