@@ -1,7 +1,6 @@
 package nodeagent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,5 +80,8 @@ func (a *Agent) canStartPods() error {
 }
 
 func (a *Agent) checkSandboxes(ctx context.Context) error {
-	return cmp.Or(a.images.sandboxChecker.Check(ctx), a.sandboxProber.Err())
+	if err := a.images.sandboxChecker.Check(ctx); err != nil {
+		return err
+	}
+	return a.sandboxProber.Err()
 }

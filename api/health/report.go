@@ -67,10 +67,13 @@ func (r Report) Print(w io.Writer, format string) error {
 	default:
 		err = fmt.Errorf("-o %s is not known (known: json)", format)
 	}
-	if failed := len(r.With(StatusFailed)); err == nil && failed > 0 {
+	if err != nil {
+		return err
+	}
+	if failed := len(r.With(StatusFailed)); failed > 0 {
 		return fmt.Errorf("%d of %d preflight checks failed", failed, len(r))
 	}
-	return err
+	return nil
 }
 
 func (r Report) writeJSON(w io.Writer) error {

@@ -102,10 +102,11 @@ func (s *source) watch(ctx context.Context, options metav1.ListOptions) (watch.I
 	}
 	s.hasWatched = true
 	w, err := s.api.Nodes().Watch(ctx, options)
-	if err == nil {
-		s.receiver.setInterrupted(false)
+	if err != nil {
+		return nil, err
 	}
-	return w, err
+	s.receiver.setInterrupted(false)
+	return w, nil
 }
 
 // follow sends the changes of r as events, across reconnects, until ctx is cancelled or it reaches a peer without the feed.

@@ -197,11 +197,15 @@ func (s *Server) sendReadinessAndSettings(w io.Writer, stream *Session) error {
 	if len(stream.handlers) > 0 {
 		accepted = s.acceptedKinds
 	}
-	_, err := w.Write(appendFrame(nil, frameReadiness, 0, ready, accepted))
-	if settings := stream.settings.Load(); err == nil && settings != nil && settings.digest != stream.sentDigest {
-		stream.sentDigest = settings.digest
-		_, err = w.Write(settings.frame)
+	if _, err := w.Write(appendFrame(nil, frameReadiness, 0, ready, accepted)); err != nil {
+		return err
 	}
+	settings := stream.settings.Load()
+	if settings == nil || settings.digest == stream.sentDigest {
+		return nil
+	}
+	stream.sentDigest = settings.digest
+	_, err := w.Write(settings.frame)
 	return err
 }
 

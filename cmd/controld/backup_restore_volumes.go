@@ -70,7 +70,8 @@ func (r *volumeRestore) run(c *cobra.Command, f *flags, set string) (err error) 
 	switch {
 	case len(r.started) == 0, err != nil && cli.ExitCode(err) != cli.ExitDegraded:
 	case r.wait:
-		return cmp.Or(r.await(c, admin), err)
+		awaitErr := r.await(c, admin)
+		return cmp.Or(awaitErr, err)
 	case r.node == "":
 		c.PrintErrln("A local volume is filled when its pod is scheduled. `controld backup status` shows the progress.")
 	default:
@@ -89,10 +90,14 @@ func (r *volumeRestore) start(ctx context.Context, targets ...sitebackup.Restore
 		claims := r.client.CoreV1().PersistentVolumeClaims(restore.Namespace)
 		err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
 			claim, err := claims.Get(ctx, restore.Name, metav1.GetOptions{})
-			if err == nil && restoreclaim.Token(claim) == restore.Token && claim.Annotations[volume.AnnSelectedNode] == "" {
-				metav1.SetMetaDataAnnotation(&claim.ObjectMeta, volume.AnnSelectedNode, r.node)
-				_, err = claims.Update(ctx, claim, metav1.UpdateOptions{})
+			if err != nil {
+				return err
 			}
+			if restoreclaim.Token(claim) != restore.Token || claim.Annotations[volume.AnnSelectedNode] != "" {
+				return nil
+			}
+			metav1.SetMetaDataAnnotation(&claim.ObjectMeta, volume.AnnSelectedNode, r.node)
+			_, err = claims.Update(ctx, claim, metav1.UpdateOptions{})
 			return err
 		})
 		if err != nil && !apierrors.IsNotFound(err) {

@@ -158,13 +158,7 @@ until you repeat the restore or delete them.`,
 func awaitBackupRun(c *cobra.Command, kind string, run sitebackup.Run, lastRun func(sitebackup.State) *sitebackup.Run) (sitebackup.Run, error) {
 	lastSeen := time.Now()
 	for watch := cli.Watch(c.ErrOrStderr(), backupPollInterval); watch.Next(c.Context()); {
-		ctx, cancel := context.WithTimeout(c.Context(), backupPollTimeout)
-		status, err := hostapi.Call(ctx, admin, sitebackup.StatusRoute, hostapi.None{})
-		cancel()
-		current := lastRun(status.State)
-		if err == nil && (current == nil || current.ID != run.ID) {
-			err = errors.New("the status no longer shows it")
-		}
+		current, err := fetchBackupRun(c.Context(), run.ID, lastRun)
 		switch {
 		case err != nil && time.Since(lastSeen) > backupStatusGrace:
 			return run, cli.Exit(cli.ExitFailed, fmt.Errorf("the %s may have been interrupted (%w): see `controld backup status` and `controld backup list`", kind, err))
@@ -181,6 +175,21 @@ func awaitBackupRun(c *cobra.Command, kind string, run sitebackup.Run, lastRun f
 		}
 	}
 	return run, fmt.Errorf("stopped waiting, but the %s continues: see `controld backup status`, or run `controld backup cancel`", kind)
+}
+
+// fetchBackupRun returns the run that lastRun selects from the status, or an error if that run has another ID.
+func fetchBackupRun(ctx context.Context, id string, lastRun func(sitebackup.State) *sitebackup.Run) (*sitebackup.Run, error) {
+	ctx, cancel := context.WithTimeout(ctx, backupPollTimeout)
+	defer cancel()
+	status, err := hostapi.Call(ctx, admin, sitebackup.StatusRoute, hostapi.None{})
+	if err != nil {
+		return nil, err
+	}
+	current := lastRun(status.State)
+	if current == nil || current.ID != id {
+		return nil, errors.New("the status no longer shows it")
+	}
+	return current, nil
 }
 
 func backupRunProblems(kind string, run sitebackup.Run) error {

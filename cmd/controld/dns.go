@@ -130,10 +130,11 @@ func completeDNSNames(entries func(sitedns.Settings) map[string][]string) cobra.
 
 func setDNS(c *cobra.Command, settings sitedns.Settings) error {
 	warnings, err := hostapi.Call(c.Context(), admin, sitedns.ChangeRoute, sitedns.Change{Set: settings})
-	if err == nil {
-		printDNSChange(c, warnings)
+	if err != nil {
+		return err
 	}
-	return err
+	printDNSChange(c, warnings)
+	return nil
 }
 
 func removeDNS(c *cobra.Command, change sitedns.Change, effects string) error {

@@ -56,10 +56,10 @@ func joinCommand(f *flags) *cobra.Command {
 				return err
 			}
 			cfg, err := f.load()
-			if err == nil {
-				err = f.checkEnrollment(withoutMissingKeys(cfg))
-			}
 			if err != nil {
+				return err
+			}
+			if err := f.checkEnrollment(withoutMissingKeys(cfg)); err != nil {
 				return err
 			}
 			o := enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: line, Name: name, Advertise: advertise, IgnoredChecks: ignored, Out: out}

@@ -67,11 +67,13 @@ func previewHarden(c *cobra.Command, q securityapi.HardenRequest) error {
 	if err != nil {
 		return cli.PreviewUnavailable(err) // Only a dry run fails if the workloads cannot be checked.
 	}
-	err = cli.PrintPreview(c, result, func(w io.Writer) error { return printHardenPreview(w, result) })
-	if err == nil && len(result.Blockers) > 0 && cli.DryRun(c) {
-		err = errors.New("the cluster is not ready for this change: resolve the listed blockers")
+	if err := cli.PrintPreview(c, result, func(w io.Writer) error { return printHardenPreview(w, result) }); err != nil {
+		return err
 	}
-	return err
+	if len(result.Blockers) > 0 && cli.DryRun(c) {
+		return errors.New("the cluster is not ready for this change: resolve the listed blockers")
+	}
+	return nil
 }
 
 func runHarden(c *cobra.Command, q securityapi.HardenRequest, wait time.Duration) error {

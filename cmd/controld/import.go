@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -166,7 +165,10 @@ func confirmImport(c *cobra.Command, plan printablePlan, effects string) (bool, 
 		Effects: effects,
 		Preview: func(io.Writer) error { return cli.PrintPreview(c, plan, plan.Print) },
 		Unattended: func() error {
-			return cmp.Or(cli.Print(c, plan, plan.Print), errors.New("nothing was changed: add --yes to proceed"))
+			if err := cli.Print(c, plan, plan.Print); err != nil {
+				return err
+			}
+			return errors.New("nothing was changed: add --yes to proceed")
 		},
 	})
 }

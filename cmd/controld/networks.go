@@ -145,13 +145,14 @@ func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer, change
 	pending := "this peer"
 	for progress := cli.Watch(out, time.Second); progress.Next(ctx); {
 		s, err := networksapi.NewClient(admin).Networks(ctx)
-		if err == nil && len(s.Waiting) == 0 {
+		if err != nil {
+			continue
+		}
+		if len(s.Waiting) == 0 {
 			return s, nil
 		}
-		if err == nil {
-			pending = s.Waiting[0]
-			progress.Show("waiting for " + pending)
-		}
+		pending = s.Waiting[0]
+		progress.Show("waiting for " + pending)
 	}
 	return networksapi.NetworksStatus{}, fmt.Errorf("%s, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", change, pending)
 }

@@ -34,10 +34,10 @@ The exit code is 2 if the cluster runs, but some volumes could not be checked.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := f.load()
-			if err == nil {
-				err = f.checkEnrollment(cfg)
-			}
 			if err != nil {
+				return err
+			}
+			if err := f.checkEnrollment(cfg); err != nil {
 				return err
 			}
 			_, err = confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {

@@ -126,11 +126,13 @@ func restoreCommand(f *flags) *cobra.Command {
 				return partial.run(c, f, args[0])
 			}
 			cfg, err := f.load()
-			if err == nil && !alone { // A test restore runs without some of the settings.
-				err = f.checkEnrollment(withoutMissingKeys(cfg))
-			}
 			if err != nil {
 				return err
+			}
+			if !alone { // A test restore runs without some of the settings.
+				if err := f.checkEnrollment(withoutMissingKeys(cfg)); err != nil {
+					return err
+				}
 			}
 			key, err := enroll.ReadRecoveryKey(c.InOrStdin(), keyFile)
 			if err != nil {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -55,11 +54,13 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 	}
 	expandPatterns(cluster, r.options.Include, r.options.Exclude)
 	plan, err := restore.NewPlan(saved, live, r.options)
-	if err == nil && r.amendPlan != nil {
-		err = r.amendPlan(plan, saved, live)
-	}
 	if err != nil {
 		return err
+	}
+	if r.amendPlan != nil {
+		if err := r.amendPlan(plan, saved, live); err != nil {
+			return err
+		}
 	}
 	if err := cluster.Preflight(c.Context(), plan); err != nil {
 		return err
@@ -68,7 +69,10 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 	confirmation := cli.Plan{
 		Preview: func(io.Writer) error { return cli.PrintPreview(c, plan, preview) },
 		Unattended: func() error {
-			return cmp.Or(cli.Print(c, plan, preview), errors.New("nothing was changed: add --yes to restore the namespace"))
+			if err := cli.Print(c, plan, preview); err != nil {
+				return err
+			}
+			return errors.New("nothing was changed: add --yes to restore the namespace")
 		},
 	}
 	if proceed, err := cli.Confirm(c, confirmation); !proceed {
@@ -79,15 +83,19 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 			return err
 		}
 	}
-	err = cluster.Apply(c.Context(), plan, stepPrinter(c))
-	if err == nil {
+	applyErr := cluster.Apply(c.Context(), plan, stepPrinter(c))
+	if applyErr == nil {
 		r.recordInTimeline(c, f, snapshot)
 	}
-	err = errors.Join(err, cli.Print(c, plan, func(w io.Writer) error { plan.PrintResult(w); return nil }))
-	if err == nil && plan.Warnings() > 0 {
+	// After a failure, the result shows how far the restore got.
+	printErr := cli.Print(c, plan, func(w io.Writer) error { plan.PrintResult(w); return nil })
+	if err := errors.Join(applyErr, printErr); err != nil {
+		return err
+	}
+	if plan.Warnings() > 0 {
 		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the restore ended with %s", cli.Plural(plan.Warnings(), "warning")))
 	}
-	return err
+	return nil
 }
 
 func (r *namespaceRestore) recordInTimeline(c *cobra.Command, f *flags, snapshot string) {

@@ -71,13 +71,18 @@ func (s namespaceSource) load(c *cobra.Command, f *flags, snapshot string) (clus
 		saved, err = restore.ReadSnapshot(c.Context(), source, s.namespace)
 		return err
 	})
-	if err == nil {
-		cluster, err = connectAsAdmin()
+	if err != nil {
+		return nil, nil, nil, err
 	}
-	if err == nil {
-		live, err = cluster.Read(c.Context(), saved)
+	cluster, err = connectAsAdmin()
+	if err != nil {
+		return nil, nil, nil, err
 	}
-	return cluster, saved, live, err
+	live, err = cluster.Read(c.Context(), saved)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	return cluster, saved, live, nil
 }
 
 // adminKubeconfigPath is a variable for tests.

@@ -27,13 +27,16 @@ is a warning.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			status, err := hostapi.Call(c.Context(), admin, cephapi.StatusRoute, hostapi.None{})
-			if err == nil {
-				err = cli.Print(c, status, func(w io.Writer) error { return printStorage(w, status) })
+			if err != nil {
+				return err
 			}
-			if err == nil && len(status.Warnings) > 0 {
-				err = cli.Exit(cli.ExitDegraded, errors.New("the storage has warnings: see `ceph health detail`"))
+			if err := cli.Print(c, status, func(w io.Writer) error { return printStorage(w, status) }); err != nil {
+				return err
 			}
-			return err
+			if len(status.Warnings) > 0 {
+				return cli.Exit(cli.ExitDegraded, errors.New("the storage has warnings: see `ceph health detail`"))
+			}
+			return nil
 		},
 	})
 	cli.AddExplicitForm(c, "status", "  controld storage status -o json")

@@ -35,7 +35,8 @@ func sendAndWatchUpgrade[Request any](c *cobra.Command, route hostapi.Route[Requ
 	}
 	last, err := watchUpgrade(c.Context(), cli.ProgressWriter(c), upgrade.Progress(p))
 	if cli.JSON(c) && last.Check && !last.Runs() {
-		return cmp.Or(err, last.CheckReport().Print(c.OutOrStdout(), "json"))
+		printErr := last.CheckReport().Print(c.OutOrStdout(), "json") // A failed check has a report too.
+		return cmp.Or(err, printErr)
 	}
 	return errors.Join(err, cli.Print(c, last, nil))
 }

@@ -75,9 +75,10 @@ are recorded again.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			count, err := hostapi.Call(c.Context(), admin, upgrade.ForgetRequestsRoute, hostapi.None{})
-			if err == nil {
-				_, err = fmt.Fprintf(c.OutOrStdout(), "deleted records: %d\n", count)
+			if err != nil {
+				return err
 			}
+			_, err = fmt.Fprintf(c.OutOrStdout(), "deleted records: %d\n", count)
 			return err
 		},
 	})

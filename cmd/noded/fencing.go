@@ -140,10 +140,13 @@ two instances can corrupt a shared volume.`,
 				Effects: "This node's pods will run without a lease. If the control plane is running, they may already run elsewhere, and can corrupt shared volumes.",
 				Preview: func(io.Writer) error {
 					s, err := agent.Status(cmd.Context(), "")
-					if err == nil && s.Cleanup != "" {
-						err = errors.New("cannot release the lease: " + s.Summary())
+					if err != nil {
+						return err
 					}
-					return err
+					if s.Cleanup != "" {
+						return errors.New("cannot release the lease: " + s.Summary())
+					}
+					return nil
 				},
 				Unattended: cli.Refuse("nothing was changed: if the control plane is running, this node's pods may already run elsewhere; make sure that it is down, and add --force"),
 			}

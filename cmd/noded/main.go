@@ -87,10 +87,10 @@ at its next start.`,
 				c, err = load()
 			}
 			if check {
-				if err == nil {
-					err = daemon.CheckStart(c)
+				if err != nil {
+					return err
 				}
-				return err
+				return daemon.CheckStart(c)
 			}
 			if err = errors.Join(err, c.Doubts); err != nil {
 				return err

@@ -147,10 +147,13 @@ func (c *controller) explainCephVolume(handle string) []runtime.Wait {
 func (c *controller) withDeletionCheck(ctx context.Context, v *corev1.PersistentVolume) context.Context {
 	return cephapi.WithDeletionCheck(ctx, func(ctx context.Context) error {
 		due, err := c.confirmDeletion(ctx, v)
-		if err == nil && !due {
+		if err != nil {
+			return err
+		}
+		if !due {
 			return status.Errorf(codes.Aborted, "the data is kept, because the PV %s is no longer due for deletion", v.Name)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -162,10 +165,13 @@ func (c *controller) withSnapshotDeletionCheck(ctx context.Context, name string)
 			return fmt.Errorf("read VolumeSnapshotContent %s: %w", name, err)
 		}
 		current, err := parseSnapshotContent(u)
-		if err == nil && current.Spec.DeletionPolicy != "Delete" {
+		if err != nil {
+			return err
+		}
+		if current.Spec.DeletionPolicy != "Delete" {
 			return status.Errorf(codes.Aborted, "the snapshot is kept, because the deletionPolicy of %s has changed", name)
 		}
-		return err
+		return nil
 	})
 }
 

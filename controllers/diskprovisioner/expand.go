@@ -101,10 +101,11 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 			return 0, runtime.Silent(fmt.Errorf("volume %s: %w", v.Name, err))
 		}
 		_, err = c.setResizeStatus(ctx, claim, corev1.PersistentVolumeClaimControllerResizeInfeasible, nil, corev1.PersistentVolumeClaimControllerResizeError, errorMessage(err))
-		if err == nil { // Until the refusal is recorded, a backoff would also delay a lowered request.
-			c.startBackoff(claim, backoffKey)
+		if err != nil { // Until the refusal is recorded, a backoff would also delay a lowered request.
+			return recheckInterval, err
 		}
-		return recheckInterval, err
+		c.startBackoff(claim, backoffKey)
+		return recheckInterval, nil
 	}
 	c.queue.AddAfter(nodeKeyPrefix+name, poolRefreshDebounce)
 	return 0, c.recordExpansion(ctx, claim, v, max(response.GetCapacityBytes(), to.Value()), response.GetNodeExpansionRequired())

@@ -1,7 +1,6 @@
 package apiserver
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,7 +18,10 @@ import (
 // ApplyFeatureGates sets the emulated version and the feature gates of the process for CheckContents. A process that
 // serves must not call it.
 func (o Options) ApplyFeatureGates(minor kubeversion.Minor) error {
-	if err := cmp.Or(o.ValidateGates(minor), emulate(minor)); err != nil {
+	if err := o.ValidateGates(minor); err != nil {
+		return err
+	}
+	if err := emulate(minor); err != nil {
 		return err
 	}
 	o, _ = o.forVersion(minor)
@@ -30,7 +32,10 @@ func (o Options) ApplyFeatureGates(minor kubeversion.Minor) error {
 // by the feature gates of the process, so the files are skipped if those differ from FeatureGates.
 func (o Options) CheckContents() error {
 	minor := kubeversion.Minor(utilfeature.DefaultMutableFeatureGate.EmulationVersion().Minor())
-	if err := cmp.Or(o.ValidateGates(minor), o.checkFlowControl()); err != nil {
+	if err := o.ValidateGates(minor); err != nil {
+		return err
+	}
+	if err := o.checkFlowControl(); err != nil {
 		return err
 	}
 	o, _ = o.forVersion(minor)
@@ -70,10 +75,10 @@ func checkFile(key, path string, check func(path string, text []byte) error) err
 		return nil
 	}
 	text, err := inputlimit.File.ReadYAMLFile(path)
-	if err == nil {
-		err = check(path, text)
-	}
 	if err != nil {
+		return fmt.Errorf("%s %s: %w", key, path, yamlfile.WithWhitespaceHint(err, text))
+	}
+	if err := check(path, text); err != nil {
 		return fmt.Errorf("%s %s: %w", key, path, yamlfile.WithWhitespaceHint(err, text))
 	}
 	return nil

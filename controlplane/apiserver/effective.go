@@ -59,21 +59,25 @@ func (s *Server) enabledAdmissionPlugins() []string {
 
 func readAuthentication(path string) (config apiserverv1.AuthenticationConfiguration, err error) {
 	data, err := os.ReadFile(path)
-	if err == nil {
-		err = yamlfile.Unmarshal(data, &config)
+	if err != nil {
+		return config, err
 	}
+	err = yamlfile.Unmarshal(data, &config)
 	return config, err
 }
 
 // readAnonymousPaths must be called at startup, because the server does not reload this part of the file.
 func readAnonymousPaths(file string) (paths []string, err error) {
 	config, err := readAuthentication(file)
+	if err != nil {
+		return nil, err
+	}
 	if config.Anonymous != nil {
 		for _, condition := range config.Anonymous.Conditions {
 			paths = append(paths, condition.Path)
 		}
 	}
-	return paths, err
+	return paths, nil
 }
 
 func (s *Server) identityProviders() (providers []string, err error) {

@@ -60,6 +60,9 @@ type sharedStorage struct{ resources *builtInResources }
 
 func (s sharedStorage) GetRESTOptions(name schema.GroupResource, example runtime.Object) (generic.RESTOptions, error) {
 	o, err := s.resources.next.GetRESTOptions(name, example)
+	if err != nil {
+		return o, err
+	}
 	o.CountMetricPollPeriod = 0
 	if existing, ok := s.resources.byName.Load(name); ok {
 		o.Decorator = func(*storagebackend.ConfigForResource, string, func(runtime.Object) (string, error), func() runtime.Object, func() runtime.Object,
@@ -68,7 +71,7 @@ func (s sharedStorage) GetRESTOptions(name schema.GroupResource, example runtime
 			return existing.(kstorage.Interface), func() {}, nil
 		}
 	}
-	return o, err
+	return o, nil
 }
 
 // LastWrite returns the resource version at which an unfiltered informer has every write to a resource that this peer

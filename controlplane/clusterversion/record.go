@@ -2,7 +2,6 @@
 package clusterversion
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 
@@ -31,7 +30,10 @@ type Record struct {
 func Read(s records.Store) (Record, records.Version, error) {
 	r := Record{Format: Format, Minor: kubeversion.Unrecorded}
 	version, err := s.Get(Key, &r)
-	return r, version, cmp.Or(err, r.checkFormat())
+	if err != nil {
+		return r, version, err
+	}
+	return r, version, r.checkFormat()
 }
 
 func (r Record) checkFormat() error {
@@ -44,7 +46,10 @@ func (r Record) checkFormat() error {
 // Check returns an error if this program cannot serve the data in a store.
 func Check(s records.Store) error {
 	r, _, err := Read(s)
-	return cmp.Or(err, kubeversion.CheckPeer(kubeversion.Built, r.Minor))
+	if err != nil {
+		return err
+	}
+	return kubeversion.CheckPeer(kubeversion.Built, r.Minor)
 }
 
 // CheckValue is like Check for the value of Key, which is empty if there is no record.
@@ -53,14 +58,23 @@ func CheckValue(value []byte) error {
 	if err := json.Unmarshal(value, &r); err != nil && len(value) > 0 {
 		return fmt.Errorf("%s is damaged: %w", Key, err)
 	}
-	return cmp.Or(r.checkFormat(), kubeversion.CheckPeer(kubeversion.Built, r.Minor))
+	if err := r.checkFormat(); err != nil {
+		return err
+	}
+	return kubeversion.CheckPeer(kubeversion.Built, r.Minor)
 }
 
 // CheckJoin returns an error if a host must not become a peer. declared is its Kubernetes version.
 func CheckJoin(s records.Store, declared string) error {
 	r, _, err := Read(s)
-	joining, parseErr := kubeversion.Parse(declared)
-	if err := cmp.Or(err, parseErr, kubeversion.CheckPeer(joining, r.Minor)); err != nil {
+	if err != nil {
+		return err
+	}
+	joining, err := kubeversion.Parse(declared)
+	if err != nil {
+		return err
+	}
+	if err := kubeversion.CheckPeer(joining, r.Minor); err != nil {
 		return err
 	}
 	// The nodes may already have this peer's version, and must not be ahead of any peer.

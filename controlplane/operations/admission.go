@@ -28,15 +28,22 @@ func (r *Registry) Check(ctx context.Context, kind operation.Kind) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	var others []operation.Status
-	err := r.Records.ReadIndex(ctx)
-	if err == nil {
-		others, err = r.List(ctx, kind.Rule().RefusedBy()...)
-	}
-	if conflict := operation.Conflict(kind, others); conflict != nil || err == nil || kind.Rule().IgnoresUnreadable {
+	others, err := r.listCurrent(ctx, kind.Rule().RefusedBy()...)
+	if conflict := operation.Conflict(kind, others); conflict != nil { // It counts even if the list is incomplete.
 		return conflict
 	}
-	return fmt.Errorf("read the other operations: %w: see `controld status`", err)
+	if err != nil && !kind.Rule().IgnoresUnreadable {
+		return fmt.Errorf("read the other operations: %w: see `controld status`", err)
+	}
+	return nil
+}
+
+// listCurrent is like List, but first waits until the local store is up to date.
+func (r *Registry) listCurrent(ctx context.Context, kinds ...operation.Kind) ([]operation.Status, error) {
+	if err := r.Records.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	return r.List(ctx, kinds...)
 }
 
 // Admit calls start unless another operation conflicts. When start returns, the operation's Source must list it. No

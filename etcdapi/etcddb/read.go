@@ -90,18 +90,27 @@ func open(path string) (*os.File, int64, error) {
 	if err != nil {
 		return nil, 0, fmt.Errorf("open the snapshot: %w", err)
 	}
-	fi, err := f.Stat()
-	if err == nil && !fi.Mode().IsRegular() {
-		err = fmt.Errorf("%s is not a regular file", path)
-	}
-	if err == nil && fi.Size() > MaxFileBytes {
-		err = fmt.Errorf("%s is larger than %d GiB: check that this is the right file", path, MaxFileBytes>>30)
-	}
+	size, err := checkedSize(f)
 	if err != nil {
 		f.Close()
 		return nil, 0, fmt.Errorf("open the snapshot: %w", err)
 	}
-	return f, fi.Size(), nil
+	return f, size, nil
+}
+
+// checkedSize returns the size of f, which must be a regular file of at most MaxFileBytes.
+func checkedSize(f *os.File) (int64, error) {
+	fi, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	if !fi.Mode().IsRegular() {
+		return 0, fmt.Errorf("%s is not a regular file", f.Name())
+	}
+	if fi.Size() > MaxFileBytes {
+		return 0, fmt.Errorf("%s is larger than %d GiB: check that this is the right file", f.Name(), MaxFileBytes>>30)
+	}
+	return fi.Size(), nil
 }
 
 // check reads the checksum at the end, nil when there is none, and compares it.

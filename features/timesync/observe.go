@@ -109,10 +109,13 @@ func (h Host) clockIsManaged() bool {
 // chronyDelaysOrphanMode reports whether chrony has version 4.7 or later.
 func (h Host) chronyDelaysOrphanMode(ctx context.Context) (bool, error) {
 	out, err := h.run(ctx, "chronyc", "-v")
+	if err != nil {
+		return false, err
+	}
 	var major, minor int
 	_, version, _ := strings.Cut(out, " version ")
 	_, _ = fmt.Sscanf(version, "%d.%d", &major, &minor) // An unknown version gets no option that could keep it from starting.
-	return major > 4 || major == 4 && minor >= 7, err
+	return major > 4 || major == 4 && minor >= 7, nil
 }
 
 // parseSources parses the lines of `chronyc -c sources`, which begin with mode, state, name, stratum, poll, reach, age

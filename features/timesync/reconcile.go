@@ -158,7 +158,9 @@ func (h Host) reloadSources(ctx context.Context, s *timeapi.Settings, o observat
 		_, err := h.run(ctx, "chronyc", "reload", "sources")
 		return err
 	}
-	return cmp.Or(load(&reachable), load(s))
+	removeErr := load(&reachable)
+	addErr := load(s) // The file must list all peers again, even after a failure.
+	return cmp.Or(removeErr, addErr)
 }
 
 // restartChrony does not start a chrony that the operator has stopped. If chrony fails with Tripod's configuration, it
@@ -243,7 +245,10 @@ func (h Host) syncFiles(files map[string]string) (changed bool, err error) {
 // write creates a missing directory so that chronyd and controld can read it, whatever the umask is.
 func (h Host) write(path, content string, mode os.FileMode) error {
 	if dir := filepath.Dir(path); !h.exists(dir) {
-		if err := cmp.Or(os.MkdirAll(h.root+dir, 0o755), os.Chmod(h.root+dir, 0o755)); err != nil {
+		if err := os.MkdirAll(h.root+dir, 0o755); err != nil {
+			return err
+		}
+		if err := os.Chmod(h.root+dir, 0o755); err != nil {
 			return err
 		}
 	}

@@ -80,10 +80,11 @@ func (route Route[Request, Response]) encode(ctx context.Context, request Reques
 			return nil, WithStatus(http.StatusBadRequest, err)
 		}
 		r, err := http.NewRequestWithContext(ctx, route.Method, route.Path, bytes.NewReader(body))
-		if err == nil {
-			r.Header.Set("Content-Type", "application/json")
+		if err != nil {
+			return nil, err
 		}
-		return r, err
+		r.Header.Set("Content-Type", "application/json")
+		return r, nil
 	}
 	path, query := encodeParameters(route.Path, request)
 	if encoded := query.Encode(); encoded != "" {

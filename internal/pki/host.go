@@ -62,7 +62,9 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 		// If the clock is before the CA's creation, issue as of the creation time.
 		at := later(now, ca.Cert.NotBefore.Add(backdate))
 		if !now.Before(ca.Cert.NotAfter) {
-			expiredErr = cmp.Or(expiredErr, ca.ended(now)) // keep one error, because the CAs of a generation expire together
+			if expiredErr == nil { // keep one error, because the CAs of a generation expire together
+				expiredErr = ca.ended(now)
+			}
 			if w.name != "peer" {
 				continue
 			}
@@ -79,7 +81,8 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 			issued = append(issued, w.name)
 		}
 	}
-	return issued, cmp.Or(expiredErr, d.ensureSNICert(apiNames, now))
+	sniErr := d.ensureSNICert(apiNames, now)
+	return issued, cmp.Or(expiredErr, sniErr)
 }
 
 type certSpec struct {

@@ -1,7 +1,6 @@
 package bootstrap
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -17,14 +16,20 @@ import (
 func checkVersionSkew(ctx context.Context, client rest.Interface) error {
 	var server apiversion.Info
 	body, err := client.Get().AbsPath("/version").DoRaw(ctx)
-	if err := cmp.Or(err, json.Unmarshal(body, &server)); err != nil {
+	if err != nil {
+		return fmt.Errorf("read the cluster's version: %w: run the same command again", err)
+	}
+	if err := json.Unmarshal(body, &server); err != nil {
 		return fmt.Errorf("read the cluster's version: %w: run the same command again", err)
 	}
 	if release.IsBelowFloor(server.GitVersion) {
 		return fmt.Errorf("this host cannot join a cluster that runs %s: %s", server.GitVersion, release.UpgradeFirst)
 	}
 	minor, err := kubeversion.Parse(server.GitVersion)
-	if err := cmp.Or(err, kubeversion.CheckNode(kubeversion.Built, minor)); err != nil {
+	if err != nil {
+		return fmt.Errorf("this host cannot join: %w: install the peers' version of noded", err)
+	}
+	if err := kubeversion.CheckNode(kubeversion.Built, minor); err != nil {
 		return fmt.Errorf("this host cannot join: %w: install the peers' version of noded", err)
 	}
 	return nil

@@ -68,16 +68,23 @@ func (p *Part) writeCPUManagerState() {
 	}
 	p.cpuStateMu.Lock()
 	defer p.cpuStateMu.Unlock()
-	text, err := json.Marshal(cpuManagerState{p.cpuCheckpoint(), "noded"})
-	if err == nil {
-		err = os.MkdirAll(filepath.Dir(path), 0o750)
-	}
-	if old, _ := os.ReadFile(path); err == nil && !bytes.Equal(old, text) {
-		err = atomicfile.Write(path, bytes.NewReader(text), 0o600)
-	}
-	if err != nil {
+	if err := writeStateIfChanged(path, cpuManagerState{p.cpuCheckpoint(), "noded"}); err != nil {
 		p.cfg.Log.Warn("cannot write the CPU manager's state file for add-ons", "path", path, "err", err)
 	}
+}
+
+func writeStateIfChanged(path string, state cpuManagerState) error {
+	text, err := json.Marshal(state)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+		return err
+	}
+	if old, _ := os.ReadFile(path); bytes.Equal(old, text) {
+		return nil
+	}
+	return atomicfile.Write(path, bytes.NewReader(text), 0o600)
 }
 
 // RemoveCPUManagerState removes the file at path if noded wrote it.

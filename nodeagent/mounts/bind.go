@@ -1,7 +1,6 @@
 package mounts
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -61,8 +60,11 @@ func Restrict(target string, options []string) error {
 // because statfs waits for the server of a network file system.
 func currentFlags(target string) (flags uintptr, _ error) {
 	infos, err := Table(target)
-	if err != nil || len(infos) == 0 {
-		return 0, cmp.Or(err, fmt.Errorf("%s is not a mount point", target))
+	if err != nil {
+		return 0, err
+	}
+	if len(infos) == 0 {
+		return 0, fmt.Errorf("%s is not a mount point", target)
 	}
 	top := infos[0]
 	for _, m := range infos {

@@ -2,7 +2,6 @@ package volumes
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -97,8 +96,11 @@ func lasting(err error, dir string) error {
 func cleanPaths(files map[string]file) (map[string]file, error) {
 	out := make(map[string]file, len(files))
 	for _, p := range slices.Sorted(maps.Keys(files)) {
+		if err := checkPath(p); err != nil {
+			return nil, err
+		}
 		clean := filepath.Clean(p)
-		if err := cmp.Or(checkPath(p), checkPath(clean)); err != nil {
+		if err := checkPath(clean); err != nil {
 			return nil, err
 		}
 		out[clean] = files[p]

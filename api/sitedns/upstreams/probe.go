@@ -56,10 +56,13 @@ func (g Group) probe(ctx context.Context, server string) error {
 	loopName := loopMarker + "." + rand.Text()[:10] + "." + strings.TrimPrefix(g.Domain, Root)
 	errs := health.Map(append(queries, new(dns.Msg).SetQuestion(loopName, dns.TypeTXT)), func(query *dns.Msg) error {
 		response, _, err := (&dns.Client{Timeout: probeTimeout}).ExchangeContext(ctx, query, server)
-		if err == nil && slices.ContainsFunc(response.Answer, isLoopAnswer) {
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(response.Answer, isLoopAnswer) {
 			return ErrLoop
 		}
-		return err
+		return nil
 	})
 	switch {
 	case slices.Contains(errs, ErrLoop):

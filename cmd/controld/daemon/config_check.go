@@ -169,16 +169,12 @@ func configFeature(p *feature.Peer, o Options) feature.Feature {
 		return feature.Feature{}
 	}
 	return feature.Feature{Check: func(_ context.Context, s *peer.Status) []health.Warning {
-		cfg, err := o.Load()
-		if err == nil {
-			err = checkStart(cfg)
-		}
 		code, effect := health.PeerConfigInvalid, "will fail at its next start"
-		if err == nil {
-			code, effect, err = health.PeerConfigIgnored, "ignores a part of its configuration", checkIgnored(cfg, o.ConfigPath)
-		}
-		if err == nil {
-			return nil
+		if cfg, err := o.Load(); err == nil && checkStart(cfg) == nil {
+			if checkIgnored(cfg, o.ConfigPath) == nil {
+				return nil
+			}
+			code, effect = health.PeerConfigIgnored, "ignores a part of its configuration"
 		}
 		// A parser's error can quote a file with credentials, and the status has more readers than the files.
 		name := p.Identity.Name

@@ -58,10 +58,13 @@ func checkInstalledByPackage(file string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil && !bytes.HasPrefix(b, []byte(installedMarker)) {
+	if err != nil {
+		return err
+	}
+	if !bytes.HasPrefix(b, []byte(installedMarker)) {
 		return fmt.Errorf("%s was not installed by a package and is left unchanged: rename or remove it yourself", file)
 	}
-	return err
+	return nil
 }
 
 // Install adds the archives in dir/images to the supply, copies dir/manifests.yaml to i.File, and waits until

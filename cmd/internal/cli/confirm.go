@@ -54,19 +54,25 @@ func DryRun(c *cobra.Command) bool { return isSet(c, "dry-run") }
 func Confirm(c *cobra.Command, plan Plan) (proceed bool, err error) {
 	switch {
 	case DryRun(c):
-		if err = plan.showDryRun(c); err == nil {
-			fmt.Fprintln(ProgressWriter(c), "This was a dry run. Nothing was changed.")
+		if err := plan.showDryRun(c); err != nil {
+			return false, err
 		}
-		return false, err
+		fmt.Fprintln(ProgressWriter(c), "This was a dry run. Nothing was changed.")
+		return false, nil
 	case isSet(c, "yes"):
 	case interactive(c):
-		if err = plan.show(c, c.ErrOrStderr()); err == nil && !Ask(c, c.ErrOrStderr(), "Continue?") {
-			err = ErrDeclined
+		if err := plan.show(c, c.ErrOrStderr()); err != nil {
+			return false, err
+		}
+		if !Ask(c, c.ErrOrStderr(), "Continue?") {
+			return false, ErrDeclined
 		}
 	case plan.Unattended != nil:
-		err = plan.Unattended()
+		if err := plan.Unattended(); err != nil {
+			return false, err
+		}
 	}
-	return err == nil, err
+	return true, nil
 }
 
 // showDryRun makes the plan's text the JSON result, unless the preview prints a result of its own.

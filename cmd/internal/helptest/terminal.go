@@ -39,10 +39,10 @@ func Run(t *testing.T, root *cobra.Command, line, typed string) Result {
 func attachTerminal(t *testing.T, root *cobra.Command, typed string, screen io.Writer) (closeTerminal func()) {
 	t.Helper()
 	operator, terminal, err := pty.Open()
-	if err == nil {
-		_, err = operator.WriteString(typed)
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := operator.WriteString(typed); err != nil {
 		t.Fatal(err)
 	}
 	root.SetIn(terminal)

@@ -31,8 +31,11 @@ type apiSource struct{ kubeconfig clientcmd.ClientConfig }
 
 func (s apiSource) Status(ctx context.Context) (peer.Status, error) {
 	status, err := hostapi.Call(ctx, s, inspectapi.StatusRoute, hostapi.None{})
+	if err != nil {
+		return peer.Status{}, s.explainError(ctx, err)
+	}
 	status.Health = status.HealthWarnings(time.Now())
-	return status, s.explainError(ctx, err)
+	return status, nil
 }
 
 func (s apiSource) Why(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {

@@ -292,8 +292,9 @@ func (d *daemon) run(ctx context.Context) error {
 	for _, f := range factories {
 		f.Shutdown()
 	}
-	if err == nil {
-		d.node.Log.Info("noded stopped; pods keep running")
+	if err != nil {
+		return err
 	}
-	return err
+	d.node.Log.Info("noded stopped; pods keep running")
+	return nil
 }

@@ -33,7 +33,10 @@ func (p Peering) setSocketOptions(fd int) error {
 		key.Addr.Family = unix.AF_INET6
 		level, limit, class, addrOffset = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS, 6 // IPv6 also has the flow label there.
 	}
-	if err := cmp.Or(unix.SetsockoptInt(fd, level, limit, hops), unix.SetsockoptInt(fd, level, class, networkControl)); err != nil {
+	if err := unix.SetsockoptInt(fd, level, limit, hops); err != nil {
+		return fmt.Errorf("set hop limit and class: %w", err)
+	}
+	if err := unix.SetsockoptInt(fd, level, class, networkControl); err != nil {
 		return fmt.Errorf("set hop limit and class: %w", err)
 	}
 	if p.Password == "" {

@@ -1,7 +1,6 @@
 package services
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -54,9 +53,9 @@ func (s *lazyInformer[T, P]) read(ctx context.Context, needed bool) (all map[str
 	all = map[string]P{}
 	var errs []error
 	for _, o := range s.informer.GetStore().List() {
-		u, v := o.(*unstructured.Unstructured), P(new(T))
-		b, err := u.MarshalJSON()
-		if err = cmp.Or(err, json.Unmarshal(b, v), v.complete()); err != nil {
+		u := o.(*unstructured.Unstructured)
+		v, err := s.decode(u)
+		if err != nil {
 			errs = append(errs, fmt.Errorf("fix %s %s: %w", u.GetKind(), u.GetName(), err))
 			v = s.last[u.GetName()]
 		}
@@ -66,6 +65,21 @@ func (s *lazyInformer[T, P]) read(ctx context.Context, needed bool) (all map[str
 	}
 	s.last = all
 	return all, true, errors.Join(errs...)
+}
+
+func (s *lazyInformer[T, P]) decode(u *unstructured.Unstructured) (P, error) {
+	b, err := u.MarshalJSON()
+	if err != nil {
+		return nil, err
+	}
+	v := P(new(T))
+	if err := json.Unmarshal(b, v); err != nil {
+		return nil, err
+	}
+	if err := v.complete(); err != nil {
+		return nil, err
+	}
+	return v, nil
 }
 
 func (s *lazyInformer[T, P]) watch(ctx context.Context) {

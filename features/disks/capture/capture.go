@@ -101,13 +101,14 @@ func (d *Driver) prepare(ctx context.Context, g *group, req sitebackup.CaptureRe
 	var unused []*volume
 	for _, r := range req.Volumes {
 		v, err := d.lockVolume(ctx, r.Handle)
-		if err == nil {
-			g.volumes = append(g.volumes, v)
-			err = v.prepare(ctx, r.Live)
+		if err != nil {
+			return nil, fmt.Errorf("volume %s: %w", r.Handle, err)
+		}
+		g.volumes = append(g.volumes, v)
+		if err := v.prepare(ctx, r.Live); err != nil {
+			return nil, fmt.Errorf("volume %s: %w", r.Handle, err)
 		}
 		switch {
-		case err != nil:
-			return nil, fmt.Errorf("volume %s: %w", r.Handle, err)
 		case v.needsFreeze() && v.estimate/3 > req.FreezeTimeout: // The disk is faster once the pod has stopped writing.
 			return nil, freeze.ErrTimeout
 		case v.needsFreeze():

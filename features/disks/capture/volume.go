@@ -80,10 +80,11 @@ func (v *volume) prepare(ctx context.Context, live bool) (err error) {
 		return err
 	}
 	reserved, estimate, err := v.source.Reserve(ctx)
-	if err == nil {
-		v.copy, v.estimate = reserved, estimate
+	if err != nil {
+		return err
 	}
-	return err
+	v.copy, v.estimate = reserved, estimate
+	return nil
 }
 
 func (v *volume) openRoot() error {
@@ -95,11 +96,14 @@ func (v *volume) openRoot() error {
 		return err
 	}
 	busy, err := blockdev.HeldExclusively(v.source.Device.Name())
+	if err != nil {
+		return err
+	}
 	if busy {
 		return fmt.Errorf("%s is in use but not mounted on the host, so it cannot be frozen: %w when its pod has started or ended",
 			v.source.Device.Name(), sitebackup.ErrDisturbed)
 	}
-	return err
+	return nil
 }
 
 func (v *volume) flush() error {
@@ -135,11 +139,14 @@ func (v *volume) take(ctx context.Context) error {
 		return err
 	}
 	after, err := blockdev.FlushAndCountWrites(ctx, v.source.Device)
-	if err == nil && after != before {
+	if err != nil {
+		return err
+	}
+	if after != before {
 		return fmt.Errorf("%s was written to while it was copied: stop what uses it outside its pods and %w, or use a pool on xfs or thin LVM",
 			v.source.Device.Name(), sitebackup.ErrDisturbed)
 	}
-	return err
+	return nil
 }
 
 func (v *volume) unlockSource() {

@@ -74,15 +74,21 @@ func (c cgroup) write(v1, v2 string) error {
 	if c.isV1() {
 		file, value = "freezer.state", v1
 	}
-	f, err := os.OpenFile(filepath.Join(string(c), file), os.O_WRONLY, 0)
-	if err == nil {
-		_, err = f.WriteString(value)
-		err = errors.Join(err, f.Close())
-	}
+	err := writeExisting(filepath.Join(string(c), file), value)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENODEV) {
 		return nil // The container has ended.
 	}
 	return err
+}
+
+// writeExisting writes to a file without creating it.
+func writeExisting(path, value string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(value)
+	return errors.Join(err, f.Close())
 }
 
 // waitUntilStopped gives processes time to leave their system calls. A process that stays blocked, as on a file system

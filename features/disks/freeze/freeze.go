@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -72,10 +73,7 @@ func start(ctx context.Context, dir string, roots []*blockdev.Root, command []st
 	for _, r := range roots {
 		cmd.ExtraFiles, p.devices = append(cmd.ExtraFiles, r.File), append(p.devices, r.Device)
 	}
-	stdout, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	stdout, err := startWithStdout(cmd)
 	if err != nil {
 		stdin.Close()
 		return nil, fmt.Errorf("start the process that freezes the volumes: %w", err)
@@ -97,6 +95,14 @@ func start(ctx context.Context, dir string, roots []*blockdev.Root, command []st
 		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
+}
+
+func startWithStdout(cmd *exec.Cmd) (io.Reader, error) {
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	return stdout, cmd.Start()
 }
 
 func (p *Process) receive(ctx context.Context) error {
@@ -183,6 +189,9 @@ func (p *Process) Close() error {
 // Recover thaws what the records in dir name. No Process may be using dir.
 func Recover(dir string) error {
 	records, err := filepath.Glob(filepath.Join(dir, "freeze-*.json"))
+	if err != nil {
+		return err
+	}
 	for _, record := range records {
 		err = errors.Join(err, thawRecorded(record))
 	}
@@ -194,11 +203,11 @@ func thawRecorded(path string) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	var record request
-	if err == nil {
-		err = json.Unmarshal(b, &record)
-	}
 	if err != nil {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	var record request
+	if err := json.Unmarshal(b, &record); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	for _, device := range record.Devices {

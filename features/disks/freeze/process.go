@@ -136,11 +136,11 @@ func holdFileSystem(ctx, hold context.Context, root blockdev.Root, frozen, thawe
 
 // undoHookFreeze thaws a file system that a pre hook may have frozen.
 func undoHookFreeze(root blockdev.Root) {
-	err := root.Verify()
-	if err == nil {
-		_, err = root.Thaw()
+	if err := root.Verify(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return
 	}
-	if err != nil {
+	if _, err := root.Thaw(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
 }

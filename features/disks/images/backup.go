@@ -21,18 +21,22 @@ import (
 var _ backuppool.Pool = (*Pool)(nil)
 
 // LockSource locks a volume for a backup. A pod that needs an unused volume cancels the copying of its data.
-func (p *Pool) LockSource(ctx context.Context, name string) (backuppool.Source, error) {
+func (p *Pool) LockSource(ctx context.Context, name string) (_ backuppool.Source, err error) {
 	f, done, err := p.lockAndOpenImage(ctx, "backed up", name)
 	if err != nil {
 		return backuppool.Source{}, err
 	}
-	m, size, err := p.readMetadataAndSize("volumes", name)
-	var device *loop.Device
-	if err = errors.Join(err, m.Fill.CheckUsable(name), p.thawOnce()); err == nil {
-		device, err = loop.Find(f)
+	defer func() {
+		if err != nil {
+			done()
+		}
+	}()
+	m, size, readErr := p.readMetadataAndSize("volumes", name)
+	if err := errors.Join(readErr, m.Fill.CheckUsable(name), p.thawOnce()); err != nil {
+		return backuppool.Source{}, err
 	}
+	device, err := loop.Find(f)
 	if err != nil {
-		done()
 		return backuppool.Source{}, err
 	}
 	c := &backupCopy{pool: p, source: f, meta: m, size: size, reflink: p.checkReflink() == nil, wanted: context.Background()}
@@ -83,10 +87,17 @@ func (c *backupCopy) reserve(ctx context.Context) (_ backuppool.Copy, estimate t
 		return nil, 0, err
 	}
 	disableCopyOnWrite(c.file)
-	if err = c.file.Truncate(c.size); err == nil && !c.reflink {
-		estimate, err = estimateReadTime(ctx, c.source, c.free, data)
+	if err := c.file.Truncate(c.size); err != nil {
+		return nil, 0, err
 	}
-	return c, estimate, err
+	if c.reflink {
+		return c, 0, nil
+	}
+	estimate, err = estimateReadTime(ctx, c.source, c.free, data)
+	if err != nil {
+		return nil, 0, err
+	}
+	return c, estimate, nil
 }
 
 // reserveForData raises the reservation to the amount of data in the source, and returns that amount.

@@ -56,15 +56,23 @@ func (p *Pool) eraseImage(ctx context.Context, path string, m imageMetadata, siz
 		return err
 	}
 	defer f.Close()
-	p.spaceMu.Lock()
-	if err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, size); err == nil {
-		err = p.reserveHoles(f, m)
-	}
-	p.spaceMu.Unlock()
-	if err != nil || m.FSType == "" {
+	if err := p.zeroAndReserve(f, m, size); err != nil {
 		return err
 	}
+	if m.FSType == "" {
+		return nil
+	}
 	return filesystem.Make(ctx, m.FSType, path, true)
+}
+
+// zeroAndReserve frees the image's blocks and reserves them again, before another volume can take the space.
+func (p *Pool) zeroAndReserve(f *os.File, m imageMetadata, size int64) error {
+	p.spaceMu.Lock()
+	defer p.spaceMu.Unlock()
+	if err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, size); err != nil {
+		return err
+	}
+	return p.reserveHoles(f, m)
 }
 
 // FinishFill makes a restored volume available to pods.

@@ -24,17 +24,22 @@ func forEachDataChunk(f *os.File, free freeSpace, visit func(extent) error) erro
 		if errors.Is(err, unix.ENXIO) {
 			return nil
 		}
-		if err == nil {
-			end, err = f.Seek(at, unix.SEEK_HOLE)
-		}
-		for err == nil && at < end {
-			start, usedEnd := free.nextUsed(at)
-			if at = min(start+chunkSize, usedEnd, end); start < at {
-				err = visit(extent{offset: start, length: at - start})
-			}
-		}
 		if err != nil {
 			return err
+		}
+		end, err = f.Seek(at, unix.SEEK_HOLE)
+		if err != nil {
+			return err
+		}
+		for at < end {
+			start, usedEnd := free.nextUsed(at)
+			at = min(start+chunkSize, usedEnd, end)
+			if start >= at {
+				continue
+			}
+			if err := visit(extent{offset: start, length: at - start}); err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -59,11 +64,11 @@ func readData(ctx context.Context, f *os.File, free freeSpace, use func(b []byte
 		wg.Go(func() {
 			for e := range chunks {
 				b := buffers[i*chunkSize:][:e.length]
-				_, err := f.ReadAt(b, e.offset)
-				if err == nil {
-					err = use(b, e.offset)
+				if _, err := f.ReadAt(b, e.offset); err != nil {
+					cancel(err)
+					continue // The sender blocks unless the channel is drained.
 				}
-				if err != nil {
+				if err := use(b, e.offset); err != nil {
 					cancel(err)
 				}
 			}

@@ -310,10 +310,13 @@ func (p *Pool) Delete(ctx context.Context, name string) error {
 func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
 	return p.deleteVolume(ctx, name, func() error {
 		m, _, err := p.readMetadataAndSize("volumes", name)
-		if err == nil && !m.neverWritten && m.Fill != backuppool.FillStarted {
-			err = disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", name)
+		if err != nil {
+			return err
 		}
-		return err
+		if !m.neverWritten && m.Fill != backuppool.FillStarted {
+			return disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", name)
+		}
+		return nil
 	})
 }
 

@@ -18,18 +18,25 @@ var _ backuppool.Pool = (*Pool)(nil)
 const backupSuffix = "+backup"
 
 // LockSource locks a volume for a backup.
-func (p *Pool) LockSource(ctx context.Context, name string) (backuppool.Source, error) {
+func (p *Pool) LockSource(ctx context.Context, name string) (_ backuppool.Source, err error) {
 	unlock, err := p.locks.Take(ctx, "backed up", "", volumePrefix+name)
 	if err != nil {
 		return backuppool.Source{}, err
 	}
+	defer func() {
+		if err != nil {
+			unlock()
+		}
+	}()
 	v, err := p.getLV(ctx, volumePrefix+name)
-	var d *device
-	if err = errors.Join(err, v.fill.CheckUsable(name)); err == nil {
-		d, err = p.openDevice(ctx, v.name)
-	}
 	if err != nil {
-		unlock()
+		return backuppool.Source{}, err
+	}
+	if err := v.fill.CheckUsable(name); err != nil {
+		return backuppool.Source{}, err
+	}
+	d, err := p.openDevice(ctx, v.name)
+	if err != nil {
 		return backuppool.Source{}, err
 	}
 	c := &backupSnapshot{pool: p, source: v, name: snapshotPrefix + name + backupSuffix}
@@ -98,10 +105,10 @@ func (c *backupSnapshot) Open(ctx context.Context) (disks.Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = filesystem.CheckLogReplayed(c.source.fs, d); err == nil {
-		err = filesystem.AssignNewUUID(ctx, c.source.fs, d.Name())
+	if err := filesystem.CheckLogReplayed(c.source.fs, d); err != nil {
+		return nil, errors.Join(err, d.Close())
 	}
-	if err != nil {
+	if err := filesystem.AssignNewUUID(ctx, c.source.fs, d.Name()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil

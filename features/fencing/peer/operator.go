@@ -20,19 +20,14 @@ func (m *Manager) FenceNode(ctx context.Context, name string) error {
 	if !m.cachesSynced() {
 		return errNotReady
 	}
-	n, current, _, err := m.readForFencing(ctx, name)
-	if err == nil {
-		err = m.checkRevocable(n, current)
+	if err := m.checkFenceRequest(ctx, name); err != nil {
+		return fmt.Errorf("cannot fence node %s: %w", name, err)
 	}
-	if err == nil && !n.revokedOrFenced() {
-		err = m.checkWitnessesAnswer(ctx, n)
+	if hostapi.IsDryRun(ctx) {
+		return nil
 	}
-	if err == nil {
-		if hostapi.IsDryRun(ctx) {
-			return nil
-		}
-		_, err = m.api.Load().client.CoreV1().Nodes().Patch(ctx, name, types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`), metav1.PatchOptions{})
-	}
+	cordon := []byte(`{"spec":{"unschedulable":true}}`)
+	_, err := m.api.Load().client.CoreV1().Nodes().Patch(ctx, name, types.MergePatchType, cordon, metav1.PatchOptions{})
 	if err != nil {
 		return fmt.Errorf("cannot fence node %s: %w", name, err)
 	}
@@ -44,6 +39,21 @@ func (m *Manager) FenceNode(ctx context.Context, name string) error {
 	}
 	m.cfg.Log.Warn("revoked a fencing lease at an operator's request", "node", name)
 	return nil
+}
+
+// checkFenceRequest returns an error if the node cannot be fenced now.
+func (m *Manager) checkFenceRequest(ctx context.Context, name string) error {
+	n, current, _, err := m.readForFencing(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := m.checkRevocable(n, current); err != nil {
+		return err
+	}
+	if n.revokedOrFenced() {
+		return nil
+	}
+	return m.checkWitnessesAnswer(ctx, n)
 }
 
 func (m *Manager) readForFencing(ctx context.Context, name string) (n nodeLease, current settings, version records.Version, err error) {
@@ -90,10 +100,10 @@ func (m *Manager) checkWitnessesAnswer(ctx context.Context, n nodeLease) error {
 
 func (m *Manager) revokeOnRequest(ctx context.Context, name string) error {
 	n, current, version, err := m.readForFencing(ctx, name)
-	if err == nil {
-		err = m.checkRevocable(n, current)
-	}
 	if err != nil {
+		return err
+	}
+	if err := m.checkRevocable(n, current); err != nil {
 		return err
 	}
 	if n.Requested = true; n.revokedOrFenced() {

@@ -73,10 +73,14 @@ func (m *Manager) askWitnesses(background spawner, n nodeLease, route fencing.Wi
 // one after an address change. The witness's certificate proves its identity at any address.
 func (m *Manager) atCurrentAddress(w fencing.WitnessRef) fencing.WitnessRef {
 	node, err := m.api.Load().nodes.Lister().Get(w.Node)
-	stored, parseErr := netip.ParseAddrPort(w.Address)
-	if err == nil && parseErr == nil {
-		w.Address = cmp.Or(witnessAddress(node, cmp.Or(m.leaseOf(node).Lease.Report.WitnessPort, int(stored.Port()))), w.Address)
+	if err != nil {
+		return w
 	}
+	stored, err := netip.ParseAddrPort(w.Address)
+	if err != nil {
+		return w
+	}
+	w.Address = cmp.Or(witnessAddress(node, cmp.Or(m.leaseOf(node).Lease.Report.WitnessPort, int(stored.Port()))), w.Address)
 	return w
 }
 

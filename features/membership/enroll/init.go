@@ -56,14 +56,7 @@ func EnsureInitialized(ctx context.Context, o InitOptions) (Outcome, error) {
 		return Outcome{}, err
 	}
 	defer svc.close()
-	id, err := peer.ReadIdentity(o.Config.StateDir)
-	if errors.Is(err, peer.NoIdentity) {
-		id, err = o.createIdentity(ctx, svc)
-	} else if err == nil {
-		if err = errors.Join(o.checkRepeat(id), o.checkRepeatedVersion(id), o.Security.checkRepeat(o.Config.StateDir), o.PKI.checkRepeat(o.Config.StateDir)); err == nil && id.Phase == peer.PhaseInit {
-			fmt.Fprintf(o.Out, "resuming the unfinished init of %s\n", id.Name)
-		}
-	}
+	id, err := o.ensureIdentity(ctx, svc)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -77,6 +70,25 @@ func EnsureInitialized(ctx context.Context, o InitOptions) (Outcome, error) {
 	created, err := o.ensureAddressPool(ctx)
 	outcome.Changed = outcome.Changed || created
 	return outcome, err
+}
+
+// ensureIdentity creates this host's identity, or checks that the options agree with the existing one.
+func (o InitOptions) ensureIdentity(ctx context.Context, svc *service) (peer.Identity, error) {
+	dir := o.Config.StateDir
+	id, err := peer.ReadIdentity(dir)
+	if errors.Is(err, peer.NoIdentity) {
+		return o.createIdentity(ctx, svc)
+	}
+	if err != nil {
+		return peer.Identity{}, err
+	}
+	if err := errors.Join(o.checkRepeat(id), o.checkRepeatedVersion(id), o.Security.checkRepeat(dir), o.PKI.checkRepeat(dir)); err != nil {
+		return peer.Identity{}, err
+	}
+	if id.Phase == peer.PhaseInit {
+		fmt.Fprintf(o.Out, "resuming the unfinished init of %s\n", id.Name)
+	}
+	return id, nil
 }
 
 // createIdentity runs the preflight checks, and then writes the CAs and the identity of the first peer.

@@ -70,9 +70,13 @@ func removePendingCAKey(stateDir string) error {
 // firstGeneration validates the options and creates the CAs of the new cluster in memory.
 func (o PKIOptions) firstGeneration(stateDir string, now time.Time) (pki.Generation, error) {
 	g, err := o.createCAs(stateDir, now)
-	if err == nil && o.TokenAlgorithm != "" {
-		err = g.Bundle.GenerateTokenKey(o.TokenAlgorithm)
+	if err != nil {
+		return g, err
 	}
+	if o.TokenAlgorithm == "" {
+		return g, nil
+	}
+	err = g.Bundle.GenerateTokenKey(o.TokenAlgorithm)
 	return g, err
 }
 

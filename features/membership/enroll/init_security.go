@@ -17,10 +17,13 @@ type SecurityOptions struct {
 }
 
 func (o SecurityOptions) validate() error {
-	return cmp.Or(
-		checkChoice("--profile", o.Profile, string(security.Standard), string(security.CIS)),
-		checkChoice("--tls-min-version", o.TLSMinVersion, "1.2", "1.3"),
-		checkChoice("--pod-encryption", o.PodEncryption, security.WireGuard, "none"))
+	if err := checkChoice("--profile", o.Profile, string(security.Standard), string(security.CIS)); err != nil {
+		return err
+	}
+	if err := checkChoice("--tls-min-version", o.TLSMinVersion, "1.2", "1.3"); err != nil {
+		return err
+	}
+	return checkChoice("--pod-encryption", o.PodEncryption, security.WireGuard, "none")
 }
 
 func checkChoice(flag, value string, known ...string) error {

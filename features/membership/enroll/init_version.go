@@ -23,8 +23,11 @@ func (o InitOptions) initialMinor() (int, error) {
 // checkRepeatedVersion returns an error if the cluster was created with another version than the requested one.
 func (o InitOptions) checkRepeatedVersion(id peer.Identity) error {
 	minor, err := o.initialMinor()
-	if err == nil && o.EmulatedVersion != "" && minor != id.InitialKubernetesMinor {
+	if err != nil {
+		return err
+	}
+	if o.EmulatedVersion != "" && minor != id.InitialKubernetesMinor {
 		return fmt.Errorf("the cluster exists already, but was not created with Kubernetes %s: omit --emulated-version", o.EmulatedVersion)
 	}
-	return err
+	return nil
 }

@@ -117,8 +117,9 @@ func planReplace(peers []peer.PeerStatus, old, with string) (replaceStep, error)
 // CheckReplace returns the reason why Replace would be refused now, if any.
 func CheckReplace(ctx context.Context, a Members, old, with string) error {
 	status, err := a.Status(ctx)
-	if err == nil {
-		_, err = planReplace(status.Peers, old, with)
+	if err != nil {
+		return err
 	}
+	_, err = planReplace(status.Peers, old, with)
 	return err
 }

@@ -214,15 +214,16 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 // read loads and checks the snapshot.
 func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
 	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck})
-	if err == nil && info.Keys == 0 {
-		err = fmt.Errorf("%s: %w", o.Path, etcddb.ErrEmpty)
+	if err != nil {
+		return s, info, err
 	}
-	if err == nil {
-		if err = o.checkVersion(records.Store{Local: s}); err != nil {
-			err = fmt.Errorf("cannot restore %s: %w", o.Path, err)
-		}
+	if info.Keys == 0 {
+		return s, info, fmt.Errorf("%s: %w", o.Path, etcddb.ErrEmpty)
 	}
-	return s, info, err
+	if err := o.checkVersion(records.Store{Local: s}); err != nil {
+		return s, info, fmt.Errorf("cannot restore %s: %w", o.Path, err)
+	}
+	return s, info, nil
 }
 
 // announce says what is in the snapshot, and what a restore does with it.

@@ -61,16 +61,19 @@ func (o *RestoreOptions) loadKeys(ctx context.Context, s *store.Store, r restore
 		slices.SortStableFunc(keys.Cluster, func(a, b seal.SecretKey) int { return b.Created.Compare(a.Created) })
 	}
 	path := encryptionConfigPath(o.Config)
+	invalid := func(err error) error {
+		return fmt.Errorf("encryption configuration %s: %w: correct the file, or the setting encryptionConfig", path, err)
+	}
 	if o.Config.EncryptionConfig != "" || len(snapshot.Encryption) > 0 && (!running || o.Alone) {
 		if keys.activeConfig, err = inputlimit.File.ReadYAMLFile(path); errors.Is(err, fs.ErrNotExist) && len(snapshot.Encryption) > 0 {
 			keys.activeConfig, err = snapshot.Encryption, nil
 		}
+		if err != nil {
+			return nil, invalid(err)
+		}
 	}
-	if err == nil {
-		keys.Active, err = restorestate.LoadOperatorKeys(ctx, keys.activeConfig)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("encryption configuration %s: %w: correct the file, or the setting encryptionConfig", path, err)
+	if keys.Active, err = restorestate.LoadOperatorKeys(ctx, keys.activeConfig); err != nil {
+		return nil, invalid(err)
 	}
 	keys.Snapshot, _ = restorestate.LoadOperatorKeys(ctx, snapshot.Encryption) // A value that needs it is reported as unreadable.
 	return keys, nil

@@ -9,8 +9,9 @@ import (
 // AddNodeSettings sets the cluster's CIDRs in s.
 func (m *Manager) AddNodeSettings(ctx context.Context, s *nodefeed.Settings) error {
 	n, err := m.currentNetworks(ctx)
-	if err == nil {
-		s.Networks = &n
+	if err != nil {
+		return err
 	}
-	return err
+	s.Networks = &n
+	return nil
 }

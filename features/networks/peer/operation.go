@@ -38,11 +38,16 @@ func (m *Manager) change(ctx context.Context, grow growFunc, validate validateFu
 				return nil, err
 			}
 			grown, err := grow(current)
-			if err == nil && !grown.Equal(current) {
-				err = validate(ctx, current, grown)
+			if err != nil {
+				return nil, err
+			}
+			if !grown.Equal(current) {
+				if err := validate(ctx, current, grown); err != nil {
+					return nil, err
+				}
 			}
 			doc.Cluster = doc.Cluster.WithNetworks(grown)
-			return &doc, err
+			return &doc, nil
 		})
 	})
 }

@@ -10,21 +10,27 @@ import (
 // HostAddresses returns the addresses of this host's interfaces.
 func HostAddresses() (addresses []netip.Addr, _ error) {
 	prefixes, err := hostPrefixes()
+	if err != nil {
+		return nil, err
+	}
 	for _, prefix := range prefixes {
 		addresses = append(addresses, prefix.Addr())
 	}
-	return addresses, err
+	return addresses, nil
 }
 
 // HostSubnets returns the subnets of this host's interfaces that have more than one address.
 func HostSubnets() (subnets []netip.Prefix, _ error) {
 	prefixes, err := hostPrefixes()
+	if err != nil {
+		return nil, err
+	}
 	for _, prefix := range prefixes {
 		if !prefix.IsSingleIP() && !slices.Contains(subnets, prefix.Masked()) {
 			subnets = append(subnets, prefix.Masked())
 		}
 	}
-	return subnets, err
+	return subnets, nil
 }
 
 func hostPrefixes() (prefixes []netip.Prefix, _ error) {
@@ -48,10 +54,13 @@ func IsReserved(p netip.Prefix) bool {
 // CheckAssignable refuses the network and broadcast addresses of this host's subnets.
 func CheckAssignable(address netip.Addr) error {
 	subnets, err := HostSubnets()
+	if err != nil {
+		return err
+	}
 	for _, subnet := range subnets {
 		if subnet.Contains(address) && IsReserved(netip.PrefixFrom(address, subnet.Bits())) {
 			return fmt.Errorf("%s is the network or broadcast address of %s", address, subnet)
 		}
 	}
-	return err
+	return nil
 }

@@ -72,11 +72,15 @@ func (u *PeerUpdater) yieldToMajority(ctx context.Context, peers []peerView) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	u.Log.Info("transferring the leadership, because a majority of the peers has another virtual IP", "to", peers[i].Name)
-	successor, err := raftfsm.ParsePeerID(peers[i].id)
-	if err == nil {
-		err = u.Raft.TransferLeadership(ctx, successor)
-	}
-	if err != nil {
+	if err := u.transferLeadership(ctx, peers[i]); err != nil {
 		u.Log.Warn("cannot transfer the leadership; retrying", "error", err)
 	}
+}
+
+func (u *PeerUpdater) transferLeadership(ctx context.Context, to peerView) error {
+	successor, err := raftfsm.ParsePeerID(to.id)
+	if err != nil {
+		return err
+	}
+	return u.Raft.TransferLeadership(ctx, successor)
 }

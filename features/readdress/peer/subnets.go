@@ -17,17 +17,21 @@ func checkVIP(ctx context.Context, vip, self transition, peers []peerView, own [
 	if vip.To == "" || !vip.changes() && !self.changes() {
 		return nil
 	}
-	address, err := netip.ParseAddr(vip.To)
-	if err == nil {
-		err = addressmap.CheckAssignable(address)
+	unusable := func(err error) error {
+		return fmt.Errorf("%w: map the virtual IP to a free address of the peers' network, with %s=NEW", err, vip.From)
 	}
-	if err == nil {
-		if _, err = announce.Interface(address); err != nil && !has(own, self.To) {
+	address, err := netip.ParseAddr(vip.To)
+	if err != nil {
+		return unusable(err)
+	}
+	if err := addressmap.CheckAssignable(address); err != nil {
+		return unusable(err)
+	}
+	if _, err := announce.Interface(address); err != nil {
+		if !has(own, self.To) {
 			return nil // This host is not in its final network yet.
 		}
-	}
-	if err != nil {
-		return fmt.Errorf("%w: map the virtual IP to a free address of the peers' network, with %s=NEW", err, vip.From)
+		return unusable(err)
 	}
 	if !vip.changes() || slices.ContainsFunc(peers, func(p peerView) bool { return p.Settings != nil && p.Settings.VIP == vip.To }) {
 		return nil // The cluster's own leader would answer the probe.

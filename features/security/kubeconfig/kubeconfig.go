@@ -198,7 +198,10 @@ func (p *Peer) renew(file []byte, now time.Time, policy renewalPolicy) (_ []byte
 		if replaced[string(u.User.Cert)] {
 			continue
 		}
-		if err := cmp.Or(put(u.User.Cert, cert), put(u.User.Key, key)); err != nil {
+		if err := put(u.User.Cert, cert); err != nil {
+			return nil, nil, fmt.Errorf("user %s: %w", u.Name, err)
+		}
+		if err := put(u.User.Key, key); err != nil {
 			return nil, nil, fmt.Errorf("user %s: %w", u.Name, err)
 		}
 		issued = append(issued, Identity{x.Subject.CommonName, groups})

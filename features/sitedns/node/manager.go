@@ -90,10 +90,11 @@ func (m *manager) state(context.Context, hostapi.None) (sitedns.NodeState, error
 }
 
 func (m *manager) check(ctx context.Context, proposed sitedns.Settings) (result sitedns.CheckResult, err error) {
-	if proposed, err = proposed.Normalize(); err == nil {
-		err = proposed.CheckConflicts(m.domain, m.cidrs)
-	}
+	proposed, err = proposed.Normalize()
 	if err != nil {
+		return sitedns.CheckResult{Refusal: err.Error()}, nil
+	}
+	if err := proposed.CheckConflicts(m.domain, m.cidrs); err != nil {
 		return sitedns.CheckResult{Refusal: err.Error()}, nil
 	}
 	for _, probed := range upstreams.Probe(ctx, upstreams.Select(proposed, resolvconf.Config{}, netip.Addr{})...) {
@@ -110,10 +111,13 @@ func (m *manager) check(ctx context.Context, proposed sitedns.Settings) (result 
 func readFile(path string) (sitedns.Settings, error) {
 	var record sitedns.Record
 	data, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(data, &record)
+	if errors.Is(err, fs.ErrNotExist) {
+		return record.Open()
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil {
+		return sitedns.Settings{}, err
+	}
+	if err := json.Unmarshal(data, &record); err != nil {
 		return sitedns.Settings{}, err
 	}
 	return record.Open()
@@ -125,10 +129,10 @@ func writeFile(path string, settings sitedns.Settings) error {
 		return nil
 	}
 	data, err := json.Marshal(sitedns.Record{Format: sitedns.Format, Settings: settings})
-	if err == nil {
-		err = atomicfile.Write(path, bytes.NewReader(data), 0o600)
-	}
 	if err != nil {
+		return fmt.Errorf("cannot save the DNS settings for the next start: %w", err)
+	}
+	if err := atomicfile.Write(path, bytes.NewReader(data), 0o600); err != nil {
 		return fmt.Errorf("cannot save the DNS settings for the next start: %w", err)
 	}
 	return nil

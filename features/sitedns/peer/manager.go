@@ -61,25 +61,30 @@ func (m manager) settings(context.Context) (sitedns.Settings, error) {
 
 func (m manager) addNodeSettings(_ context.Context, s *nodefeed.Settings) error {
 	settings, _, err := m.read()
-	if err == nil {
-		s.DNS = &settings
+	if err != nil {
+		return err
 	}
-	return err
+	s.DNS = &settings
+	return nil
 }
 
 func (m manager) status(ctx context.Context) (sitedns.Status, error) {
 	settings, _, err := m.read()
-	status := sitedns.Status{Settings: settings, NotApplied: map[string]string{}}
-	if err == nil && !settings.IsEmpty() {
-		for node, reason := range m.nodes.notApplied(ctx, m.nodes.all(), settings) {
-			status.NotApplied[node] = reason.Error()
-			if errors.Is(reason, errUnanswered) {
-				status.Unanswered = append(status.Unanswered, node)
-			}
-		}
-		slices.Sort(status.Unanswered)
+	if err != nil {
+		return sitedns.Status{}, err
 	}
-	return status, err
+	status := sitedns.Status{Settings: settings, NotApplied: map[string]string{}}
+	if settings.IsEmpty() {
+		return status, nil
+	}
+	for node, reason := range m.nodes.notApplied(ctx, m.nodes.all(), settings) {
+		status.NotApplied[node] = reason.Error()
+		if errors.Is(reason, errUnanswered) {
+			status.Unanswered = append(status.Unanswered, node)
+		}
+	}
+	slices.Sort(status.Unanswered)
+	return status, nil
 }
 
 func (m manager) warnings(ctx context.Context) []health.Warning {
@@ -99,14 +104,16 @@ func (m manager) change(ctx context.Context, change sitedns.Change) (warnings []
 		return nil, err
 	}
 	cidrs, err := m.cidrs()
-	if err == nil {
-		err = change.Set.CheckConflicts("", cidrs)
-	}
-	if err == nil && !change.Set.IsEmpty() {
-		warnings, err = m.nodes.check(ctx, change.Set)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if err := change.Set.CheckConflicts("", cidrs); err != nil {
+		return nil, err
+	}
+	if !change.Set.IsEmpty() {
+		if warnings, err = m.nodes.check(ctx, change.Set); err != nil {
+			return nil, err
+		}
 	}
 	next, err := m.write(ctx, change)
 	for errors.Is(err, records.ErrChanged) {

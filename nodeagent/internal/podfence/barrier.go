@@ -191,8 +191,9 @@ func (m *Manager) begin(ctx context.Context, pod *v1.Pod, mounting bool) (contex
 	if err == nil && needsLease {
 		status, _, publishErr := m.publish(ctx)
 		m.mu.Lock()
-		err = cmp.Or(publishErr, m.startError(status, pod))
+		startErr := m.startError(status, pod)
 		m.mu.Unlock()
+		err = cmp.Or(publishErr, startErr)
 	} else {
 		notify(m.resync)
 	}

@@ -293,19 +293,12 @@ func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 
 // unstageUnused unstages the volumes that no pod uses or needs. It logs and returns the errors of those that stay staged.
 func (m *Volumes) unstageUnused(ctx context.Context) (errs []error) {
-	all, err := m.listStagedVolumes()
-	var used map[string]bool
-	if err == nil && len(all) > 0 {
-		used, err = m.volumeKeysInUse()
-	}
+	unused, err := m.listUnusedVolumes()
 	if err != nil {
 		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
 		return []error{err}
 	}
-	for _, s := range all {
-		if used[s.volumeKey()] {
-			continue
-		}
+	for _, s := range unused {
 		err := m.withVolumeLock(ctx, s.volumeKey(), func(ctx context.Context) error {
 			// While this call waited for the lock, a pod may have started to use the volume, or another call may have
 			// unstaged it.
@@ -331,6 +324,22 @@ func (m *Volumes) unstageUnused(ctx context.Context) (errs []error) {
 		m.pendingSince.CompareAndSwap(nil, new(time.Now()))
 	}
 	return errs
+}
+
+// listUnusedVolumes returns the staged volumes that no pod uses.
+func (m *Volumes) listUnusedVolumes() ([]stagedVolume, error) {
+	all, err := m.listStagedVolumes()
+	if err != nil {
+		return nil, err
+	}
+	if len(all) == 0 {
+		return nil, nil
+	}
+	used, err := m.volumeKeysInUse()
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all, func(s stagedVolume) bool { return used[s.volumeKey()] }), nil
 }
 
 // volumeKeysInUse returns the keys of the volumes that pods use, may use or are waiting for.

@@ -40,10 +40,13 @@ func (i podInformer) Lister() corelisters.PodLister {
 // ForResource provides the parameters of admission policies.
 func (f Factory) ForResource(resource schema.GroupVersionResource) (informers.GenericInformer, error) {
 	informer, err := f.SharedInformerFactory.ForResource(resource)
-	if err == nil && resource == corev1.SchemeGroupVersion.WithResource("pods") {
-		informer = parameterInformer{informer}
+	if err != nil {
+		return nil, err
 	}
-	return informer, err
+	if resource == corev1.SchemeGroupVersion.WithResource("pods") {
+		return parameterInformer{informer}, nil
+	}
+	return informer, nil
 }
 
 func (i parameterInformer) Lister() cache.GenericLister {

@@ -20,10 +20,13 @@ func (l parameterLister) ByNamespace(namespace string) cache.GenericNamespaceLis
 
 func (l parameterLister) List(selector labels.Selector) (pods []runtime.Object, err error) {
 	rows, err := l.rows.Pods(l.namespace).List(selector)
+	if err != nil {
+		return nil, err
+	}
 	for _, row := range rows {
 		pods = append(pods, row.Pod())
 	}
-	return pods, err
+	return pods, nil
 }
 
 func (l parameterLister) Get(name string) (runtime.Object, error) {

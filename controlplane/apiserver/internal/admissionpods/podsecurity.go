@@ -33,6 +33,9 @@ type podSecurityNamespaceLister struct {
 // repeated in their place. The limit applies to each RuntimeClass, because the plugin first drops the exempt classes.
 func (l podSecurityNamespaceLister) List(selector labels.Selector) ([]*corev1.Pod, error) {
 	rows, err := l.rows.List(selector)
+	if err != nil {
+		return nil, err
+	}
 	decoded, last := map[string]int{}, map[string]*corev1.Pod{}
 	return podtable.ToPods(inCheckOrder(rows), func(row *podtable.Row) *corev1.Pod {
 		class := ptr.Deref(row.Template.Spec.RuntimeClassName, "")
@@ -41,7 +44,7 @@ func (l podSecurityNamespaceLister) List(selector labels.Selector) ([]*corev1.Po
 			last[class] = row.Pod()
 		}
 		return last[class]
-	}), err
+	}), nil
 }
 
 // inCheckOrder moves all but one pod of each controller to the end, as the plugin does.

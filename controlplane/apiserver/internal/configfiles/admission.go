@@ -34,17 +34,19 @@ func CheckAdmission(o *options.AdmissionOptions) error {
 		}
 		var config io.Reader
 		var staticManifests string
-		var err error
 		if i := slices.IndexFunc(entries, func(e apiserver.AdmissionPluginConfiguration) bool { return e.Name == name }); i >= 0 {
-			config, err = readPluginConfig(entries[i])
+			var err error
+			if config, err = readPluginConfig(entries[i]); err != nil {
+				errs = append(errs, err)
+				continue
+			}
 			staticManifests = readPluginPaths(entries[i]).StaticManifestsDir
 		}
-		if err == nil && (explicit || config != nil) {
-			err = checkPlugin(o.Plugins, name, config)
-		}
-		if err != nil {
-			errs = append(errs, err)
-			continue
+		if explicit || config != nil {
+			if err := checkPlugin(o.Plugins, name, config); err != nil {
+				errs = append(errs, err)
+				continue
+			}
 		}
 		if err := checkStaticManifests(name, staticManifests); err != nil {
 			errs = append(errs, fmt.Errorf("plugin %s: staticManifestsDir %s: %w", name, staticManifests, err))

@@ -98,9 +98,10 @@ func CheckWebhook(path string, _ []byte) error {
 		return err
 	}
 	config, err := webhook.LoadKubeconfig(path, nil)
-	if err == nil {
-		_, err = rest.TLSConfigFor(config)
+	if err != nil {
+		return err
 	}
+	_, err = rest.TLSConfigFor(config)
 	return err
 }
 

@@ -55,10 +55,10 @@ func (c Coordinator) Run(ctx context.Context, options doctor.Options) (doctor.Re
 	hosts, err := c.Hosts(ctx)
 	if err != nil {
 		results = append(results, health.CheckHosts.Found(health.Newf(health.DoctorIncomplete, "", "not all nodes are known: %v", err)))
-	} else if err := validateOptions(options, hosts.Nodes); err != nil {
-		return doctor.Report{}, err
-	}
-	if err == nil { // An unknown node would look like a deleted one.
+	} else { // These checks need all nodes, since an unknown node would look like a deleted one.
+		if err := validateOptions(options, hosts.Nodes); err != nil {
+			return doctor.Report{}, err
+		}
 		results = append(results, c.API.checkVolumeNodes(ctx, hosts.Nodes)...)
 	}
 	targets := slices.Clone(hosts.Peers)

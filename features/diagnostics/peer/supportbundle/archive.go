@@ -68,5 +68,7 @@ func (a *archive) finish(index string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.write("index.txt", []byte(index))
-	return cmp.Or(a.err, a.tar.Close(), a.gzip.Close())
+	tarErr := a.tar.Close()
+	gzipErr := a.gzip.Close()
+	return cmp.Or(a.err, tarErr, gzipErr)
 }

@@ -38,7 +38,8 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 		redactor.Allow(name)
 	}
 	addConfiguredCredentials(redactor, cfg)
-	err := objects.eachValue(ctx, "/tripod/peer-tokens/", func(plain []byte) error {
+	// Each source is read even if an earlier one has failed, so that the redactor knows as many values as possible.
+	tokensErr := objects.eachValue(ctx, "/tripod/peer-tokens/", func(plain []byte) error {
 		var token struct {
 			Secret string `json:"secret"`
 		}
@@ -48,14 +49,17 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 		redactor.Add(token.Secret)
 		return nil
 	})
-	err = cmp.Or(err, addHardenedApplications(ctx, redactor, objects), addCephKeys(ctx, redactor, objects))
+	applicationsErr := addHardenedApplications(ctx, redactor, objects)
+	cephErr := addCephKeys(ctx, redactor, objects)
+	firstErr := cmp.Or(tokensErr, applicationsErr, cephErr)
 	for _, resource := range scannedResources {
-		err = cmp.Or(err, objects.eachObject(ctx, resource, func(object runtime.Object) error {
+		err := objects.eachObject(ctx, resource, func(object runtime.Object) error {
 			addObject(redactor, object)
 			return nil
-		}))
+		})
+		firstErr = cmp.Or(firstErr, err)
 	}
-	return redactor, cmp.Or(err, redactor.Err())
+	return redactor, cmp.Or(firstErr, redactor.Err())
 }
 
 func addCephKeys(ctx context.Context, redactor *redact.Redactor, objects *ObjectReader) error {

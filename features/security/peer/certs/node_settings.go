@@ -13,8 +13,9 @@ func (m *Manager) AddNodeSettings(_ context.Context, s *nodefeed.Settings) error
 		return err
 	}
 	trust, err := m.PKI.Trust()
-	if err == nil {
-		s.Trust = &trust
+	if err != nil {
+		return err
 	}
-	return err
+	s.Trust = &trust
+	return nil
 }

@@ -44,10 +44,14 @@ func (m *Manager) Status() securityapi.SecretEncryption {
 
 // missingOperatorKey describes the first key that values use and the operator's configuration lacks, or returns "".
 func (m *Manager) missingOperatorKey(valuesByKey map[string]int) string {
-	file, readErr := inputlimit.File.ReadFile(m.OperatorConfig)
+	// If the file is unreadable or invalid, the API server keeps the previous configuration, and reports the file.
+	file, err := inputlimit.File.ReadFile(m.OperatorConfig)
+	if err != nil && m.OperatorConfig != "" {
+		return ""
+	}
 	config, err := parseOperatorConfig(file)
-	if err != nil || readErr != nil && m.OperatorConfig != "" {
-		return "" // The API server keeps the previous configuration, and reports the file.
+	if err != nil {
+		return ""
 	}
 	keys := keysOfRules(config.Resources...)
 	for _, name := range slices.Sorted(maps.Keys(valuesByKey)) {

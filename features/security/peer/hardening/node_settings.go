@@ -10,10 +10,11 @@ import (
 // AddNodeSettings sets the security settings in s, from the local store.
 func (m *Manager) AddNodeSettings(_ context.Context, s *nodefeed.Settings) error {
 	stored, _, err := m.stored()
-	if err == nil {
-		s.Security = new(m.nodeRecord(stored))
+	if err != nil {
+		return err
 	}
-	return err
+	s.Security = new(m.nodeRecord(stored))
+	return nil
 }
 
 func (m *Manager) nodeRecord(s security.Settings) security.Record {
