@@ -6,4 +6,6 @@
 //   - The disruption lock is held by one step that stops a peer, until its Source no longer lists that step.
 //
 // A lock is void if it names another cluster ID or a removed peer, and it expires.
+//
+// A Rollout uses the disruption lock to restart the peers one at a time.
 package operations

@@ -20,7 +20,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/peerapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
-	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/networks/networksapi"
 	"github.com/tripod-cluster/tripod/features/security/authorities"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
@@ -67,18 +66,14 @@ func (m *Manager) Routes() []hostapi.Handler {
 func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var doc *seal.Contents
-	err := m.ReadIndex(ctx)
-	if err == nil {
-		doc, err = m.Rotator.Document()
+	if err := m.ReadIndex(ctx); err != nil {
+		return networks.Networks{}, fmt.Errorf("read the cluster's networks: %w: see `controld status`", err)
 	}
+	n, err := m.storedNetworks()
 	if err != nil {
 		return networks.Networks{}, fmt.Errorf("read the cluster's networks: %w: see `controld status`", err)
 	}
-	if doc == nil {
-		return m.Identity.Cluster.Networks()
-	}
-	return m.Identity.Cluster.WithGrownNetworks(doc.Cluster).Networks()
+	return n, nil
 }
 
 // peerState is a peer's reachability and the CIDRs that it serves.
@@ -107,58 +102,6 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 	}
 	slices.SortFunc(out, func(a, b peerState) int { return strings.Compare(a.name, b.name) })
 	return out, nil
-}
-
-// hasTurn reports whether all peers before the named one in name order serve the CIDRs n. A peer that fails to come back
-// therefore halts the rollout, and the cluster stays available.
-func hasTurn(name string, all []peerState, n networks.Networks) bool {
-	return !slices.ContainsFunc(all, func(s peerState) bool { return s.name < name && !s.networks.Equal(n) })
-}
-
-// Run returns feature.ErrRestart once the cluster's networks have grown and it is this peer's turn to restart. If
-// nextStart reports that the restart would fail, the peer keeps running.
-func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
-	lastError := ""
-	for {
-		var extended peer.Cluster
-		select {
-		case <-ctx.Done():
-			return nil
-		case extended = <-m.Rotator.Grown():
-		}
-		n, err := extended.Networks()
-		if err != nil {
-			return err
-		}
-		all, err := m.peerStates(ctx)
-		if err == nil && !hasTurn(m.Identity.Name, all, n) {
-			continue
-		}
-		if err == nil {
-			err = nextStart()
-		}
-		if err == nil {
-			err = m.notifyNodesOfExpansion(ctx, n)
-		}
-		if err == nil {
-			err = m.Operations.Lock(ctx, restartOf(m.Identity.Name, n))
-		}
-		if err == nil {
-			err = feature.UpdateIdentity(m.StateDir, func(id *peer.Identity) error {
-				id.Cluster = id.Cluster.WithNetworks(n)
-				return nil
-			})
-		}
-		if err != nil {
-			if err.Error() != lastError {
-				lastError = err.Error()
-				m.Log.Warn("cannot apply the cluster's new networks; retrying", "error", err)
-			}
-			continue
-		}
-		m.Log.Info("the cluster's networks have grown; restarting this peer to apply them", "networks", n.String())
-		return feature.ErrRestart
-	}
 }
 
 func (m *Manager) networksStatus(ctx context.Context) (s networksapi.NetworksStatus, err error) {

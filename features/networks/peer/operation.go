@@ -6,7 +6,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/security/authorities"
 )
@@ -52,10 +51,6 @@ func (m *Manager) change(ctx context.Context, grow growFunc, validate validateFu
 	})
 }
 
-func restartOf(peer string, n networks.Networks) operations.Disruption {
-	return operations.Disruption{Kind: operation.NetworkChange, Peer: peer, How: operation.Restart, Step: peer + " " + n.String()}
-}
-
 // Unfinished is the operations.Source of network changes. A change is stopped while it waits for a peer that was rolled
 // back, so that it does not refuse the upgrade of that peer.
 func (m *Manager) Unfinished(context.Context) ([]operation.Status, error) {
@@ -74,7 +69,7 @@ func (m *Manager) Unfinished(context.Context) ([]operation.Status, error) {
 		if len(r.Networks.Pods) == 0 || r.Networks.Equal(want) {
 			continue
 		}
-		pending, s.Steps = append(pending, "peer "+r.Name), append(s.Steps, restartOf(r.Name, want).Step)
+		pending, s.Steps = append(pending, "peer "+r.Name), append(s.Steps, restartStep(r.Name, want))
 		if !r.PodNetworkExpansion && len(r.Networks.Pods) == len(want.Pods) {
 			s.State = operation.Stopped
 		}

@@ -25,7 +25,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
-	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/features/upgrade"
@@ -116,7 +115,7 @@ func (c *cluster) start(t *testing.T, i int, settings peer.Config) {
 	m.Operations.Sources, c.peers[i] = m.Feature().Operations, m
 	_, err := m.Settle(t.Context())
 	must(t, err)
-	_, err = m.reconcile(t.Context())
+	_, err = m.rollout().Reconcile(t.Context())
 	must(t, err)
 }
 
@@ -129,8 +128,8 @@ func TestFinish_RestartsOnePeerAtATimeAndThenMigrates(t *testing.T) {
 	var migrations *migrationv1.StorageVersionMigrationList
 	for _, next := range []int{1, 2, 0} {
 		for i, m := range c.peers {
-			if _, err := m.reconcile(ctx); errors.Is(err, feature.ErrRestart) != (i == next) {
-				t.Fatalf("peer %d: got %v, want only peer %d to restart", i, err, next)
+			if got, err := m.rollout().Reconcile(ctx); (got == operations.RestartNow) != (i == next) {
+				t.Fatalf("peer %d: got the outcome %d and %v, want only peer %d to restart", i, got, err, next)
 			}
 		}
 		c.start(t, next, peer.Config{})
@@ -157,7 +156,7 @@ func TestFinish_UpdatesTheCopyBeforeTheRestart(t *testing.T) {
 	before := clusterversion.LoadCopy(leader.Settings.StateDir)
 	_, err := leader.finish(t.Context())
 	must(t, err)
-	_, err = leader.reconcile(t.Context())
+	_, err = leader.rollout().Reconcile(t.Context())
 	must(t, err)
 	if after := clusterversion.LoadCopy(leader.Settings.StateDir); before != previous || after != kubeversion.Built {
 		t.Errorf("got %s and then %s, want %s and then %s", before, after, previous, kubeversion.Built)

@@ -1,10 +1,7 @@
 package minorupgrade
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"reflect"
 	"slices"
 	"time"
 
@@ -48,81 +45,54 @@ func (m *Manager) pendingPeers(want kubeversion.Minor) (pending []pendingPeer, e
 
 // followVersion keeps this peer's report current, and restarts the peer when the cluster's version has changed.
 func (m *Manager) followVersion(ctx context.Context) error {
-	lastError := ""
-	return m.repeat(ctx, func(ctx context.Context) (bool, error) {
-		done, err := m.reconcile(ctx)
-		if errors.Is(err, feature.ErrRestart) {
-			m.Log.Info("the cluster's Kubernetes version has changed; restarting this peer")
-			m.DrainWrites(ctx)
-			return false, err
-		}
-		if err != nil && ctx.Err() == nil && !errors.Is(err, records.ErrChanged) && err.Error() != lastError {
-			lastError = err.Error()
-			m.Log.Warn("cannot sync the Kubernetes version; retrying", "error", err)
-		}
-		return done && err == nil, nil
-	})
+	if !m.rollout().AwaitRestart(ctx) {
+		return nil
+	}
+	m.Log.Info("the cluster's Kubernetes version has changed; restarting this peer")
+	m.DrainWrites(ctx)
+	return feature.ErrRestart
 }
 
-func (m *Manager) reconcile(ctx context.Context) (done bool, err error) {
-	active := m.active.Load()
-	if active == nil || !m.Ready() {
-		return false, nil
+func (m *Manager) rollout() operations.Rollout {
+	return operations.Rollout{
+		Registry: m.Operations, Kind: operation.MinorUpgrade, Order: operations.LeaderLast, PeerID: m.Identity.ID,
+		Subject: "the Kubernetes version", Log: m.Log, Ready: func() bool { return m.active.Load() != nil && m.Ready() },
+		WatchPrefix: keyPrefix, ReportsPrefix: reportsPrefix, Observe: m.observeRollout,
 	}
+}
+
+func (m *Manager) observeRollout() (operations.Observation, error) {
 	want, version, err := clusterversion.Read(m.Records)
 	if err != nil {
-		return false, err
+		return operations.Observation{}, err
 	}
-	report := peerReport{
-		Minor: active.minor, FeatureGates: m.Settings.FeatureGates, RuntimeConfig: m.Settings.RuntimeConfig,
-		AdmissionPlugins: slices.Concat(m.Settings.EnableAdmissionPlugins, m.Settings.DisableAdmissionPlugins),
+	active := m.active.Load().minor
+	if want.Minor != active {
+		_ = clusterversion.SaveCopy(m.Settings.StateDir, want.Minor) // Settle repeats this after the restart, and logs a failure.
 	}
-	if want.Minor == active.minor {
-		return true, m.storeReport(ctx, report)
-	}
-	_ = clusterversion.SaveCopy(m.Settings.StateDir, want.Minor) // Settle repeats this after the restart, and logs a failure.
-	if err := m.CheckNextStart(); err != nil {
-		report.Problem = err.Error()
-	}
-	pending, err := m.pendingPeers(want.Minor)
-	if err := cmp.Or(err, m.storeReport(ctx, report)); err != nil || report.Problem != "" || !m.hasTurn(ctx, pending) {
-		return false, err
-	}
-	report.Restarting = true
-	values := map[string]any{reportsPrefix + m.Identity.ID: report}
-	restart := operations.Disruption{Kind: operation.MinorUpgrade, Peer: m.Identity.Name, How: operation.Restart, Step: m.Identity.ID}
-	lock, err := m.Operations.PrepareLock(ctx, restart, values)
+	reports, err := records.List[peerReport](m.Records, reportsPrefix)
 	if err != nil {
-		return false, err
+		return operations.Observation{}, err
 	}
-	return false, cmp.Or(m.write(ctx, values, append(lock, version)...), feature.ErrRestart)
-}
-
-// hasTurn is false while another peer has not come back. The leader restarts last, so that the leadership moves only once.
-func (m *Manager) hasTurn(ctx context.Context, pending []pendingPeer) bool {
-	leads := m.raftStatus(ctx).Leader.String() == m.Identity.ID
-	return !slices.ContainsFunc(pending, func(p pendingPeer) bool { return p.id != m.Identity.ID && (p.Restarting || leads) })
+	return operations.Observation{
+		Outdated: active != want.Minor, Step: m.Identity.ID, Guards: []records.Version{version},
+		Report: func(restarting bool, problem string) any {
+			return peerReport{
+				Minor: active, FeatureGates: m.Settings.FeatureGates, RuntimeConfig: m.Settings.RuntimeConfig,
+				AdmissionPlugins: slices.Concat(m.Settings.EnableAdmissionPlugins, m.Settings.DisableAdmissionPlugins),
+				Restarting:       restarting, Problem: problem,
+			}
+		},
+		Progress: func(id string) operations.Progress {
+			r, found := reports[id]
+			return operations.ProgressOf(found && r.Minor != want.Minor, r.Restarting)
+		},
+		CheckNextStart: m.CheckNextStart,
+	}, nil
 }
 
 func (m *Manager) raftStatus(ctx context.Context) raftfsm.Status {
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 	defer cancel()
 	return m.Raft.Status(ctx)
-}
-
-// storeReport stores this peer's report if it has changed, and with it deletes the reports of former peers.
-func (m *Manager) storeReport(ctx context.Context, report peerReport) error {
-	reports, err := records.List[peerReport](m.Records, reportsPrefix)
-	if err != nil || reflect.DeepEqual(reports[m.Identity.ID], report) {
-		return err
-	}
-	for _, member := range m.Raft.Members() {
-		delete(reports, member.ID.String())
-	}
-	values := map[string]any{}
-	for id := range reports {
-		values[reportsPrefix+id] = nil
-	}
-	values[reportsPrefix+m.Identity.ID] = report
-	return m.write(ctx, values)
 }

@@ -91,14 +91,14 @@ func (c *fakeCluster) start(i int, stateDir string, phase peer.Phase) {
 		Operations:     &operations.Registry{Self: member.Name, Records: c.records, Raft: c, Sources: map[operation.Kind]operations.Source{operation.Hardening: m.Unfinished}},
 	})
 	must(c.t, m.Settle(c.t.Context()))
-	_, err = m.reconcile(c.t.Context())
+	_, err = m.rollout().Reconcile(c.t.Context())
 	must(c.t, err)
 	c.managers[i] = m
 }
 
 func (c *fakeCluster) restarts(i int) bool {
-	_, err := c.managers[i].reconcile(c.t.Context())
-	return errors.Is(err, ErrRestart)
+	outcome, _ := c.managers[i].rollout().Reconcile(c.t.Context()) // The lock refuses a restart with an error.
+	return outcome == operations.RestartNow
 }
 
 func (c *fakeCluster) harden(q securityapi.HardenRequest) securityapi.HardenResult {
