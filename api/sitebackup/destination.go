@@ -46,6 +46,8 @@ func (NoMarkerError) Unwrap() error   { return fs.ErrNotExist }
 type Object struct {
 	Name  string `json:"name"`
 	Bytes int64  `json:"bytes"`
+	// Modified is by the destination's clock. Only ObjectStore.List sets it, and not through another peer.
+	Modified time.Time `json:"-"`
 }
 
 // ObjectStore streams objects to and from a destination. It is safe for concurrent use. The error for a missing object

@@ -1,5 +1,5 @@
 // Package destination implements sitebackup.ObjectStore for an S3 bucket, an SFTP server, a local directory and another
-// peer's directory.
+// peer's directory. Backup sets lie in a tree below sitebackup.RootDir, and snapshots in a Flat store.
 //
 // An error wraps fs.ErrNotExist only if the destination has reported that the object is missing. A disk that is not
 // mounted lacks the marker, and fails all other calls, so it is never mistaken for an empty or damaged backup.
@@ -13,7 +13,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
-	"github.com/tripod-cluster/tripod/features/backup/storageclient"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -24,9 +23,10 @@ func Open(c peer.Config) (sitebackup.ObjectStore, error) {
 		endpoint, _, _ := strings.Cut(s3.Endpoint, "?") // The query may contain a signature.
 		description := "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", s3.Bucket, s3.Prefix)
 		const advice = "the bucket has no " + sitebackup.RootDir + " below that prefix: check backupS3.bucket and backupS3.prefix"
-		return newStore(description, &s3Backend{config: storageclient.S3(s3)}).withEmptyAdvice(advice), nil
+		root := path.Join("/", s3.Prefix, sitebackup.RootDir)[1:] + "/"
+		return newStore(description, &s3Backend{config: s3, setting: "backupS3", root: root}).withEmptyAdvice(advice), nil
 	case ssh.Set():
-		files := &fileBackend{root: path.Join(ssh.Directory, sitebackup.RootDir), connector: newSFTPPool(storageclient.SSH(ssh))}
+		files := &fileBackend{root: path.Join(ssh.Directory, sitebackup.RootDir), connector: newSFTPPool(ssh, "backupSSH")}
 		files.noParentAdvice = "the directory does not exist on the server: create it, or correct backupSSH.directory"
 		description := fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory)
 		return newStore(description, files).withEmptyAdvice("check backupSSH.directory"), nil

@@ -9,13 +9,20 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"strings"
 	"sync"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 )
 
-// partialDir holds the uploads that are not yet complete.
-const partialDir = "partial"
+const (
+	// partialDir holds the uploads that are not yet complete.
+	partialDir = "partial"
+	// partialPrefix marks them in a Flat store. The object's name and a random extension follow it.
+	partialPrefix = ".unfinished-"
+)
+
+var errNoDirectory = errors.New("the directory does not exist on the server: create it, or correct the path in controld.yaml")
 
 var errNoRoot = errors.New("the directory " + sitebackup.RootDir + " is missing: mount the disk, or run `controld backup init`")
 
@@ -54,6 +61,8 @@ type connector interface {
 type fileBackend struct {
 	connector
 	root string
+	// flat selects the behaviour of a Flat store.
+	flat bool
 	// noParentAdvice explains a missing marker if the configured directory is missing too.
 	noParentAdvice string
 	// dirs keeps a deletion from removing the empty directory into which an upload is about to be renamed.
@@ -77,6 +86,9 @@ func (b *fileBackend) checkRoot(files fileSystem, name string, err error) error 
 		return err
 	}
 	if _, err := files.stat(b.root); errors.Is(err, fs.ErrNotExist) {
+		if b.flat {
+			return errNoDirectory
+		}
 		return errNoRoot
 	} else if err != nil {
 		return err
@@ -84,13 +96,16 @@ func (b *fileBackend) checkRoot(files fileSystem, name string, err error) error 
 	return err
 }
 
-func (b *fileBackend) put(ctx context.Context, name string, r io.Reader, _ int64) error {
+func (b *fileBackend) put(ctx context.Context, name string, r *upload, _ int64) error {
 	return b.with(ctx, name, func(files fileSystem) error {
-		temp := path.Join(b.root, partialDir, rand.Text())
+		temp, configuredDir := path.Join(partialDir, rand.Text()), path.Dir(b.root)
+		if b.flat {
+			temp, configuredDir = partialPrefix+name+"."+rand.Text()[:8], b.root
+		}
 		err := b.write(files, name, temp, r)
 		if err != nil {
-			err = files.explain(err, path.Dir(b.root))
-			_ = files.remove(temp) // Otherwise removePartial deletes it.
+			err = files.explain(err, configuredDir)
+			_ = files.remove(b.path(temp)) // Otherwise removePartial or removeAbandoned deletes it.
 		}
 		return err
 	})
@@ -104,10 +119,12 @@ func (b *fileBackend) write(files fileSystem, name, temp string, r io.Reader) er
 			return err
 		}
 	}
-	if err := b.ensureDir(files, partialDir); err != nil {
-		return err
+	if !b.flat {
+		if err := b.ensureDir(files, partialDir); err != nil {
+			return err
+		}
 	}
-	if err := files.create(temp, r); err != nil {
+	if err := files.create(b.path(temp), r); err != nil {
 		return err
 	}
 	b.dirs.RLock()
@@ -118,7 +135,7 @@ func (b *fileBackend) write(files fileSystem, name, temp string, r io.Reader) er
 			return err
 		}
 	}
-	if err := files.rename(temp, b.path(name)); err != nil {
+	if err := files.rename(b.path(temp), b.path(name)); err != nil {
 		return err
 	}
 	return files.syncDir(b.path(dir))
@@ -214,8 +231,9 @@ func (b *fileBackend) walk(files fileSystem, dir string, visit func(sitebackup.O
 	}
 	for _, entry := range entries {
 		switch name := path.Join(dir, entry.Name()); {
+		case b.flat && (entry.IsDir() || strings.HasPrefix(name, partialPrefix)):
 		case entry.Mode().IsRegular():
-			err = visit(sitebackup.Object{Name: name, Bytes: entry.Size()})
+			err = visit(sitebackup.Object{Name: name, Bytes: entry.Size(), Modified: entry.ModTime()})
 		// If root runs restic on a repository, it leaves a directory "locks" that other users cannot read.
 		case entry.IsDir() && name != partialDir && entry.Name() != "locks":
 			err = b.walk(files, name, visit)
@@ -249,5 +267,28 @@ func (b *fileBackend) delete(ctx context.Context, name string) error {
 func (b *fileBackend) removePartial(ctx context.Context) error {
 	return b.with(ctx, partialDir, func(files fileSystem) error {
 		return b.walk(files, partialDir, func(o sitebackup.Object) error { return ignoreMissing(files.remove(b.path(o.Name))) })
+	})
+}
+
+func (b *fileBackend) removeAbandoned(ctx context.Context, abandoned AbandonedFunc) error {
+	return b.with(ctx, ".", func(files fileSystem) error {
+		entries, err := files.readDir(b.root)
+		if err != nil {
+			return err
+		}
+		for _, entry := range entries {
+			name, isPartial := strings.CutPrefix(entry.Name(), partialPrefix)
+			if !isPartial || !entry.Mode().IsRegular() {
+				continue
+			}
+			// A stored file may lack the random extension.
+			if !abandoned(strings.TrimSuffix(name, path.Ext(name)), entry.ModTime()) && !abandoned(name, entry.ModTime()) {
+				continue
+			}
+			if err := ignoreMissing(files.remove(b.path(entry.Name()))); err != nil {
+				return fmt.Errorf("%s: %w", entry.Name(), err)
+			}
+		}
+		return nil
 	})
 }

@@ -45,7 +45,7 @@ func remoteError(err error) error {
 	return err
 }
 
-func (b remoteBackend) put(ctx context.Context, name string, r io.Reader, size int64) error {
+func (b remoteBackend) put(ctx context.Context, name string, r *upload, size int64) error {
 	response, err := hostapi.Open(ctx, b, putRoute, objectRequest{Name: name, Length: size}, func(request *http.Request) {
 		request.Body, request.ContentLength = io.NopCloser(r), size
 	})

@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/tripod-cluster/tripod/features/backup/storageclient"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 )
 
 const (
@@ -17,7 +17,8 @@ const (
 
 // sftpPool gives each operation its own connection, because closing it is the only way to cancel a request.
 type sftpPool struct {
-	config     storageclient.SSH
+	config     snapshotapi.SSHConfig
+	setting    string // the key of config in controld.yaml
 	handshakes chan struct{}
 	idle       chan sftpConn
 }
@@ -28,8 +29,8 @@ type sftpConn struct {
 	idleTimer *time.Timer
 }
 
-func newSFTPPool(config storageclient.SSH) *sftpPool {
-	return &sftpPool{config, make(chan struct{}, maxSFTPHandshakes), make(chan sftpConn, maxIdleSFTP)}
+func newSFTPPool(config snapshotapi.SSHConfig, setting string) *sftpPool {
+	return &sftpPool{config, setting, make(chan struct{}, maxSFTPHandshakes), make(chan sftpConn, maxIdleSFTP)}
 }
 
 func (p *sftpPool) connect(ctx context.Context) (fileSystem, func(), error) {
@@ -62,7 +63,7 @@ func (p *sftpPool) dial(ctx context.Context) (c sftpConn, err error) {
 	case <-ctx.Done():
 		return c, ctx.Err()
 	}
-	c.client, c.conn, err = p.config.Dial(ctx, "backupSSH")
+	c.client, c.conn, err = dialSFTP(ctx, p.config, p.setting)
 	return c, err
 }
 

@@ -1,6 +1,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,11 +18,9 @@ import (
 // of up to 100 seconds. TCP doubles the pause between retransmissions, so the call continues only some time after the outage.
 const stallTimeout = 2 * time.Minute
 
-var errStalled = fmt.Errorf("the destination has not responded for %v", stallTimeout)
-
 // backend is one type of destination. Its methods are those of sitebackup.ObjectStore, with validated arguments.
 type backend interface {
-	put(ctx context.Context, name string, r io.Reader, size int64) error
+	put(ctx context.Context, name string, r *upload, size int64) error
 	get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
 	stat(ctx context.Context, name string) (size int64, err error)
 	list(ctx context.Context, dir string, visit func(sitebackup.Object) error) error
@@ -35,12 +34,20 @@ type store struct {
 	backend
 	description string
 	// emptyAdvice says what to check if the destination has no marker.
-	emptyAdvice string
-	waits       *waitingCalls
+	emptyAdvice  string
+	waits        *waitingCalls
+	stallTimeout time.Duration
+	// action, if it is set, describes the calls in errors.
+	action string
+	// onProgress is called whenever data has moved.
+	onProgress func()
 }
 
 func newStore(description string, b backend) store {
-	return store{backend: b, description: description, emptyAdvice: "mount the disk", waits: &waitingCalls{since: map[*call]time.Time{}}}
+	return store{
+		backend: b, description: description, emptyAdvice: "mount the disk", waits: &waitingCalls{since: map[*call]time.Time{}},
+		stallTimeout: stallTimeout, onProgress: func() {},
+	}
 }
 
 func (s store) withEmptyAdvice(advice string) store {
@@ -70,16 +77,16 @@ type call struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
-	waits  *waitingCalls
-	// what describes the call, and where names the destination.
-	what, where string
+	store  store
+	// what describes the call.
+	what string
 }
 
 // begin starts a call. The call is already cancelled if the name is invalid.
 func (s store) begin(ctx context.Context, verb, name string) *call {
-	c := &call{what: fmt.Sprintf("%s %s at %s", verb, name, s), where: s.description, waits: s.waits}
+	c := &call{what: cmp.Or(s.action, verb+" "+name) + " at " + s.description, store: s}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
-	c.timer = time.AfterFunc(stallTimeout, func() { c.cancel(errStalled) })
+	c.timer = time.AfterFunc(s.stallTimeout, func() { c.cancel(fmt.Errorf("the destination has not responded for %v", s.stallTimeout)) })
 	c.resume()
 	if !fs.ValidPath(name) || strings.ContainsAny(name, "\\\x00") || name == "." && verb != "list" {
 		c.cancel(fs.ErrInvalid)
@@ -89,16 +96,22 @@ func (s store) begin(ctx context.Context, verb, name string) *call {
 
 func (c *call) pause() {
 	c.timer.Stop()
-	c.waits.mu.Lock()
-	defer c.waits.mu.Unlock()
-	delete(c.waits.since, c)
+	c.store.waits.mu.Lock()
+	defer c.store.waits.mu.Unlock()
+	delete(c.store.waits.since, c)
+}
+
+// progressed restarts the timer.
+func (c *call) progressed() {
+	c.timer.Reset(c.store.stallTimeout)
+	c.store.onProgress()
 }
 
 func (c *call) resume() {
-	c.timer.Reset(stallTimeout)
-	c.waits.mu.Lock()
-	defer c.waits.mu.Unlock()
-	c.waits.since[c] = time.Now()
+	c.progressed()
+	c.store.waits.mu.Lock()
+	defer c.store.waits.mu.Unlock()
+	c.store.waits.since[c] = time.Now()
 }
 
 func (c *call) end() {
@@ -118,7 +131,7 @@ func (c *call) do(f func() error) error {
 		err = context.Cause(c.ctx)
 	}
 	if errors.As(err, new(describedError)) {
-		return fmt.Errorf("%s: %w", c.where, err)
+		return fmt.Errorf("%s: %w", c.store.description, err)
 	}
 	return fmt.Errorf("%s: %w", c.what, err)
 }

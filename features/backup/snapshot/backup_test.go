@@ -20,7 +20,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
-	"github.com/tripod-cluster/tripod/features/backup/storageclient"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -338,23 +337,6 @@ func TestFetch(t *testing.T) {
 	}
 	if left, _ := os.ReadDir(tmp); len(left) != 0 {
 		t.Errorf("left behind: %v", left)
-	}
-}
-
-func TestSecretsAreNotReadByEverybody(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "key")
-	for _, c := range []struct {
-		text string
-		mode os.FileMode
-		want string // of the error
-	}{{" word\n", 0o640, ""}, {"word", 0o644, "is world-readable"}, {"\n", 0o600, "is empty"}} {
-		if err := errors.Join(os.WriteFile(path, []byte(c.text), 0o600), os.Chmod(path, c.mode)); err != nil {
-			t.Fatal(err)
-		}
-		got, err := storageclient.ReadSecret("x", path)
-		if c.want == "" && (err != nil || got != "word") || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-			t.Errorf("%q, %o: %q, %v", c.text, c.mode, got, err)
-		}
 	}
 }
 

@@ -92,30 +92,26 @@ func TestUpload_RemovesPartialSFTPFiles(t *testing.T) {
 
 // The next upload removes the multipart uploads of a killed process, but not those of other clusters or programs.
 func TestUpload_RemovesAbandonedS3Parts(t *testing.T) {
-	d := NewS3(s3At(t))
+	cfg := s3At(t)
+	d, c := NewS3(cfg), s3Client(t, cfg)
 	s, f := scheduleWithSnapshot(t, d, 10)
-	client, err := d.client()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := minio.Core{Client: client}
 	theirs := FileName(snapshotapi.Auto, at(1), 1, other)
 	for _, name := range []string{FileName(snapshotapi.Auto, at(1), 1, one), FileName(snapshotapi.Auto, at(2), 1, one), theirs, "film.mkv"} {
-		id, err := c.NewMultipartUpload(t.Context(), d.cfg.Bucket, d.cfg.Prefix+name, minio.PutObjectOptions{})
+		id, err := c.NewMultipartUpload(t.Context(), cfg.Bucket, cfg.Prefix+name, minio.PutObjectOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.PutObjectPart(t.Context(), d.cfg.Bucket, d.cfg.Prefix+name, id, 1, strings.NewReader("x"), 1, minio.PutObjectPartOptions{}); err != nil {
+		if _, err := c.PutObjectPart(t.Context(), cfg.Bucket, cfg.Prefix+name, id, 1, strings.NewReader("x"), 1, minio.PutObjectPartOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	left := func() (out []string) {
-		l, err := c.ListMultipartUploads(t.Context(), d.cfg.Bucket, d.cfg.Prefix, "", "", "", 1000)
+		l, err := c.ListMultipartUploads(t.Context(), cfg.Bucket, cfg.Prefix, "", "", "", 1000)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, u := range l.Uploads {
-			out = append(out, strings.TrimPrefix(u.Key, d.cfg.Prefix))
+			out = append(out, strings.TrimPrefix(u.Key, cfg.Prefix))
 		}
 		return out
 	}

@@ -1,4 +1,4 @@
-package storageclient
+package destination
 
 import (
 	"context"
@@ -9,19 +9,17 @@ import (
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
 // sshHandshake bounds how long it takes to connect.
 const sshHandshake = 20 * time.Second
 
-// SSH has the fields of backup.SSHConfig.
-type SSH struct{ Address, User, Directory, KeyFile, HostKey string }
-
-// Dial returns an SFTP client and its connection, which outlive ctx. Close the connection and not the client, whose
+// dialSFTP returns an SFTP client and its connection, which outlive ctx. Close the connection and not the client, whose
 // Close waits for the server. Errors name the configuration key setting.
-func (c SSH) Dial(ctx context.Context, setting string) (_ *sftp.Client, _ net.Conn, err error) {
-	pem, err := ReadSecret(setting+".keyFile", c.KeyFile)
+func dialSFTP(ctx context.Context, c snapshotapi.SSHConfig, setting string) (_ *sftp.Client, _ net.Conn, err error) {
+	pem, err := readSecret(setting+".keyFile", c.KeyFile)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -1,4 +1,4 @@
-package storageclient
+package destination
 
 import (
 	"crypto/tls"
@@ -10,15 +10,13 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
-// S3 has the fields of backup.S3Config.
-type S3 struct{ Endpoint, Bucket, Prefix, Region, CAFile, AccessKeyFile, SecretKeyFile string }
-
-// Client reads the credentials and returns a client. Errors name the configuration key setting.
-func (c S3) Client(setting string) (*minio.Client, error) {
+// newS3Client reads the credentials and returns a client. Errors name the configuration key setting.
+func newS3Client(c snapshotapi.S3Config, setting string) (*minio.Client, error) {
 	u, err := url.Parse(c.Endpoint)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,41 @@
+package destination
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
+)
+
+func TestS3Client_RefusesAnAWSCredentialsFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "credentials")
+	for _, content := range []string{"[default]\naws_access_key_id = private\naws_secret_access_key = private\n", "AWS_ACCESS_KEY_ID=private\n"} {
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := newS3Client(snapshotapi.S3Config{Endpoint: "http://127.0.0.1", AccessKeyFile: file, SecretKeyFile: file}, "backupS3")
+		if err == nil || !strings.HasPrefix(err.Error(), "backupS3.accessKeyFile: ") || strings.Contains(err.Error(), "private") {
+			t.Errorf("got %v, want an error that names the setting and not the key", err)
+		}
+	}
+}
+
+func TestSecretsAreNotReadByEverybody(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "key")
+	for _, c := range []struct {
+		text string
+		mode os.FileMode
+		want string // of the error
+	}{{" word\n", 0o640, ""}, {"word", 0o644, "is world-readable"}, {"\n", 0o600, "is empty"}} {
+		if err := errors.Join(os.WriteFile(path, []byte(c.text), 0o600), os.Chmod(path, c.mode)); err != nil {
+			t.Fatal(err)
+		}
+		got, err := readSecret("x", path)
+		if c.want == "" && (err != nil || got != "word") || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%q, %o: %q, %v", c.text, c.mode, got, err)
+		}
+	}
+}
