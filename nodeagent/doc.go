@@ -20,7 +20,7 @@
 //  7. status_reporter.go publishes the pod's status.
 //
 // wiring.go connects the components, and worker_deps.go lists what a worker may use. Eviction, graceful shutdown,
-// fencing, mirror pods, checkpoints, volume statistics and exit events are packages under internal.
+// fencing, mirror pods, checkpoints and volume statistics are packages under internal.
 //
 // # Lock order
 //

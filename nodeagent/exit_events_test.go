@@ -18,8 +18,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	ktypes "k8s.io/kubelet/pkg/types"
-
-	"github.com/tripod-cluster/tripod/nodeagent/internal/exitevents"
 )
 
 // fakeExitEventRuntime is a fake containerd that sends exit events for its only container, "c" of pod p.
@@ -126,7 +124,7 @@ func TestLister_ExitEventsReplacePolling(t *testing.T) {
 func TestExitEvents_NoRetryIfUnimplemented(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	e := exitevents.New()
+	e := newExitWatcher()
 	e.Run(ctx, dial(t, newHost(t)).Conn(), time.Millisecond)
 	if connected, _ := e.Confirm(time.Now(), nil); connected || ctx.Err() != nil {
 		t.Errorf("got connected %v and context error %v, want Run to return at once, disconnected", connected, ctx.Err())

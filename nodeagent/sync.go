@@ -13,7 +13,6 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
-	"github.com/tripod-cluster/tripod/nodeagent/internal/exitevents"
 )
 
 // stallAfter is how long the sync loop may take for one turn before Healthy
@@ -127,7 +126,7 @@ func (s *syncLoop) canSync() error {
 type lister struct {
 	runtime        *cri.Client
 	endpoint       string
-	exits          *exitevents.Watcher
+	exits          *exitWatcher
 	workers        *podWorkers
 	parts, cgroups interface{ Pods() []types.UID } // searched for orphans
 	podsListed     func() bool

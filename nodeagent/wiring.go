@@ -20,7 +20,6 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/checkpoint"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/evictor"
-	"github.com/tripod-cluster/tripod/nodeagent/internal/exitevents"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/mirrorpods"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/nodeshutdown"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/podfence"
@@ -224,7 +223,7 @@ func (a *Agent) newSyncLoop(b *hostDependencies, sources *podSources) *syncLoop 
 		syncMirrors: a.mirrors.Trigger, syncInterval: cfg.SyncInterval,
 		qos: &qosCgroups{host: b.host, cgroups: b.cgroups, node: a.node, workers: a.workers, log: cfg.Logger},
 		lister: &lister{
-			runtime: a.runtime, endpoint: cfg.CRIEndpoint, exits: exitevents.New(), workers: a.workers, parts: b.parts, cgroups: b.cgroups,
+			runtime: a.runtime, endpoint: cfg.CRIEndpoint, exits: newExitWatcher(), workers: a.workers, parts: b.parts, cgroups: b.cgroups,
 			podsListed: sources.initialPodListReceived.Load, updateNode: a.node.Kick, syncInterval: cfg.SyncInterval, metrics: b.metrics, log: cfg.Logger,
 		},
 	}

@@ -15,7 +15,6 @@ import (
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 	"k8s.io/kubernetes/plugin/pkg/admission/defaulttolerationseconds"
 
-	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/admissionskip"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/clientcert"
 )
 
@@ -97,7 +96,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	o.Admission.GenericAdmission.EnablePlugins = slices.Concat(ownPlugins, s.EnableAdmissionPlugins)
 	o.Admission.GenericAdmission.DisablePlugins = s.DisableAdmissionPlugins
 	o.Admission.GenericAdmission.ConfigFile = files.admission
-	o.Admission.GenericAdmission.Decorators = append(o.Admission.GenericAdmission.Decorators, admission.DecoratorFunc(admissionskip.Decorate))
+	o.Admission.GenericAdmission.Decorators = append(o.Admission.GenericAdmission.Decorators, admission.DecoratorFunc(skippableAdmission))
 
 	// Upstream's own where the operator says nothing.
 	for _, l := range []struct {

@@ -28,15 +28,11 @@ import (
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 	"k8s.io/kubernetes/pkg/controlplane/reconcilers"
 
-	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/admissionskip"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/coalesce"
-	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/crdpaths"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/handshake"
-	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodefloor"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/openapidocs"
-	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/restoredclaims"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/splice"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/storage"
 	"github.com/tripod-cluster/tripod/internal/kube/intern"
@@ -235,10 +231,10 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 		return []metrics.Monitor{storeMonitor{s.Store}}, nil
 	})
 
-	crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdpaths.Validator{})
-	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredclaims.Mutator{}, nodefloor.Validator{})
+	crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdPathValidator{})
+	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredClaimMutator{}, nodeFloorValidator{})
 	inside(&front.Config, func(next http.Handler) http.Handler {
-		return admissionskip.Filter(next, front.Authorization.Authorizer, front.Serializer)
+		return withAdmissionSkip(next, front.Authorization.Authorizer, front.Serializer)
 	})
 
 	v, err := newVersion(kube.EffectiveVersion, s.Version)

@@ -10,7 +10,6 @@ import (
 	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
-	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/watchmetrics"
 	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 )
 
@@ -146,7 +145,7 @@ func (w *movableWatch) MoveTo(out *watchmux.Writer) bool {
 	if !w.Source.MoveTo(out) {
 		return false
 	}
-	w.uncount, w.info = watchmetrics.CountMoved(w.info), nil
+	w.uncount, w.info = countMovedWatch(w.info), nil
 	return true
 }
 

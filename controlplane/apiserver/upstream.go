@@ -20,7 +20,6 @@ import (
 	serveroptions "k8s.io/kubernetes/pkg/controlplane/apiserver/options"
 	"k8s.io/kubernetes/pkg/generated/openapi"
 
-	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/admissionpods"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodegraph"
 )
 
@@ -46,7 +45,7 @@ func buildUpstreamConfig(o options.CompletedOptions, addInformers func(informers
 	if err != nil {
 		return nil, nil, err
 	}
-	builtIn, resolver, initializers, err := app.CreateKubeAPIServerConfig(o, generic, admissionpods.Factory{SharedInformerFactory: informers}, storage)
+	builtIn, resolver, initializers, err := app.CreateKubeAPIServerConfig(o, generic, admissionInformerFactory{SharedInformerFactory: informers}, storage)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -25,7 +25,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/leader"
 	"github.com/tripod-cluster/tripod/controlplane/localapi"
-	"github.com/tripod-cluster/tripod/controlplane/noproxy"
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/systemd"
@@ -171,7 +170,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	}
 	configured := cfg
 	cfg, usingFallback := readdresspeer.FallbackListeners(cfg, id.Address)
-	if err := errors.Join(refuseClone(ctx, cfg, id, o.Log), noproxy.ExemptCluster(id), cfg.CheckPeerAddress(id.Address)); err != nil {
+	if err := errors.Join(refuseClone(ctx, cfg, id, o.Log), exemptClusterFromProxy(id), cfg.CheckPeerAddress(id.Address)); err != nil {
 		return err
 	}
 	if id.Alone {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/host/timeleft"
 )
 
 // progressTracker adds up the progress of a job's volumes.
@@ -50,6 +49,6 @@ func (t *progressTracker) current() sitebackup.Progress {
 		sum.Bytes += p.Bytes
 		sum.TotalBytes += max(p.TotalBytes, p.Bytes)
 	}
-	sum.SecondsLeft = timeleft.Seconds(time.Since(t.started), sum.Bytes, sum.TotalBytes)
+	sum.SecondsLeft = secondsLeft(time.Since(t.started), sum.Bytes, sum.TotalBytes)
 	return sum
 }

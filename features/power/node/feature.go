@@ -6,7 +6,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/features/power/hostshutdown"
-	"github.com/tripod-cluster/tripod/features/power/node/sitephases"
 	"github.com/tripod-cluster/tripod/features/power/node/wakeonlan"
 	"github.com/tripod-cluster/tripod/features/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -17,7 +16,7 @@ import (
 
 // Feature returns the node's tasks, routes and warning for shutdowns.
 func Feature(n *feature.Node, agent *nodeagent.Agent) feature.Feature {
-	sequence := sitephases.NewSequence(agent, n.Log)
+	sequence := newSiteSequence(agent, n.Log)
 	handleHostShutdown := func(ctx context.Context) {
 		if grace, _ := n.Config().ShutdownGrace(); grace > 0 {
 			shutdown.Run(ctx, shutdown.Config{Grace: grace, Close: agent.Close, Open: agent.Open, Log: n.Log})

@@ -11,7 +11,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
-	"github.com/tripod-cluster/tripod/features/backup/peer/jobclient"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
@@ -89,11 +88,11 @@ func (s *Session) RunJob(ctx context.Context, node string, job sitebackup.Job, p
 	}
 	job.Gateway = "https://" + hostport.Join(p.Identity.Address, p.Config.APIPort)
 	if job.Driver != cephapi.Driver {
-		return jobclient.Run(ctx, p.NodeTarget(nodes[i]), job, progress)
+		return runNodeJob(ctx, p.NodeTarget(nodes[i]), job, progress)
 	}
 	var results []sitebackup.VolumeResult
 	err = s.manager.Ceph.RunJob(ctx, node, job, func() (err error) {
-		results, err = jobclient.Run(ctx, p.NodeTarget(nodes[i]), job, progress)
+		results, err = runNodeJob(ctx, p.NodeTarget(nodes[i]), job, progress)
 		return err
 	})
 	return results, err

@@ -1,8 +1,4 @@
-// Package crdpaths rejects CustomResourceDefinitions that would trigger CVE-2026-124275.
-//
-// The API server evaluates each JSONPath of a CRD from concurrent requests, and the keyword "range" makes the evaluator
-// change its own state. The package can be removed when go.mod requires a Kubernetes version with the fix.
-package crdpaths
+package apiserver
 
 import (
 	"context"
@@ -15,19 +11,24 @@ import (
 	"k8s.io/client-go/util/jsonpath"
 )
 
-// Validator is a validating admission plugin.
-type Validator struct{}
+// This file rejects CustomResourceDefinitions that would trigger CVE-2026-124275.
+//
+// The API server evaluates each JSONPath of a CRD from concurrent requests, and the keyword "range" makes the evaluator
+// change its own state. It can be removed when go.mod requires a Kubernetes version with the fix.
+
+// crdPathValidator is a validating admission plugin.
+type crdPathValidator struct{}
 
 // Handles implements admission.Interface.
-func (Validator) Handles(operation admission.Operation) bool {
+func (crdPathValidator) Handles(operation admission.Operation) bool {
 	return operation == admission.Create || operation == admission.Update
 }
 
 // Validate implements admission.ValidationInterface. It accepts paths that the CRD already has, so that an existing CRD
 // can still be updated and deleted.
-func (Validator) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
-	existing := paths(a.GetOldObject())
-	for path := range paths(a.GetObject()) {
+func (crdPathValidator) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+	existing := crdJSONPaths(a.GetOldObject())
+	for path := range crdJSONPaths(a.GetObject()) {
 		if existing[path] {
 			continue
 		}
@@ -39,8 +40,8 @@ func (Validator) Validate(_ context.Context, a admission.Attributes, _ admission
 	return nil
 }
 
-// paths returns the JSONPaths of a CRD's printer columns and selectable fields, and nil for any other object.
-func paths(object runtime.Object) map[string]bool {
+// crdJSONPaths returns the JSONPaths of a CRD's printer columns and selectable fields, and nil for any other object.
+func crdJSONPaths(object runtime.Object) map[string]bool {
 	crd, ok := object.(*apiextensions.CustomResourceDefinition)
 	if !ok {
 		return nil

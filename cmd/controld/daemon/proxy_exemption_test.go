@@ -1,4 +1,4 @@
-package noproxy
+package daemon
 
 import (
 	"net/url"
@@ -13,7 +13,7 @@ func TestExemptCluster_KeepsTheProxyForOtherHosts(t *testing.T) {
 	t.Setenv("HTTPS_PROXY", "http://proxy.example")
 	t.Setenv("NO_PROXY", "")
 	t.Setenv("no_proxy", "site.example")
-	if err := ExemptCluster(peer.Identity{Cluster: peer.Cluster{ClusterCIDR: "10.244.0.0/16,fd00:10:244::/48", ServiceCIDR: "10.96.0.0/16"}}); err != nil {
+	if err := exemptClusterFromProxy(peer.Identity{Cluster: peer.Cluster{ClusterCIDR: "10.244.0.0/16,fd00:10:244::/48", ServiceCIDR: "10.96.0.0/16"}}); err != nil {
 		t.Fatal(err)
 	}
 	for host, direct := range map[string]bool{"hook.shop.svc": true, "10.244.1.2": true, "[fd00:10:244::2]": true, "10.96.0.9": true, "site.example": true, "s3.example": false, "198.51.100.1": false} {

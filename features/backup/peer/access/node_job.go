@@ -1,5 +1,4 @@
-// Package jobclient runs a backup or restore job on a node and follows its events.
-package jobclient
+package access
 
 import (
 	"bufio"
@@ -17,6 +16,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
+// This file runs a backup or restore job on a node and follows its events.
+
 // The leader stores what a node reports, so its size is limited.
 const (
 	maxEventBytes = 4 << 20
@@ -25,12 +26,12 @@ const (
 
 var errSilent = fmt.Errorf("the node has not answered for %s: check its network and `systemctl status noded`", sitebackup.EventTimeout)
 
-// Run returns when the job has ended. Cancelling ctx cancels the job. progress may be nil.
+// runNodeJob returns when the job has ended. Cancelling ctx cancels the job. progress may be nil.
 //
 // A backup has one result for each volume, which is Saved or Failed. If the node found the destination full or the
 // repository damaged, errors.Is matches the error with sitebackup.ErrFull or restic.ErrDamaged. It also keeps
 // sitebackup.ErrDisturbed and sitebackup.TooSmallError.
-func Run(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
+func runNodeJob(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(sitebackup.EventTimeout, func() { cancel(errSilent) })
@@ -58,7 +59,7 @@ func Run(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress 
 			progress(event.Progress)
 		}
 		if event.Done {
-			return results(job, event)
+			return jobResults(job, event)
 		}
 		silence.Reset(sitebackup.EventTimeout)
 	}
@@ -68,7 +69,7 @@ func Run(ctx context.Context, node hostapi.Target, job sitebackup.Job, progress 
 	return nil, fmt.Errorf("the node did not finish the job: %w: see `journalctl -u noded` on the node", cmp.Or(lines.Err(), err, io.ErrUnexpectedEOF))
 }
 
-func results(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.VolumeResult, error) {
+func jobResults(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.VolumeResult, error) {
 	if last.Error != "" && last.TooSmall != nil {
 		return nil, &sitebackup.TooSmallError{Err: errors.New(truncate(last.Error)), AtMost: *last.TooSmall}
 	}

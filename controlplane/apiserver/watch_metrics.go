@@ -1,6 +1,4 @@
-// Package watchmetrics counts the watches that have moved to a node's session. They no longer have a request, so
-// upstream's code does not count them.
-package watchmetrics
+package apiserver
 
 import (
 	_ "unsafe" // for go:linkname
@@ -11,6 +9,9 @@ import (
 	base "k8s.io/component-base/metrics"
 	"k8s.io/component-base/metrics/legacyregistry"
 )
+
+// This file counts the watches that have moved to a node's session. They no longer have a request, so
+// upstream's code does not count them.
 
 // longRunningRequests is upstream's apiserver_longrunning_requests. Its only exported user, metrics.RecordLongRunning,
 // would need a blocked goroutine for each watch.
@@ -25,9 +26,9 @@ var sessionWatches = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 
 func init() { legacyregistry.RawMustRegister(sessionWatches) }
 
-// CountMoved counts a watch until the caller calls uncount, which it must do exactly once. In
+// countMovedWatch counts a watch until the caller calls uncount, which it must do exactly once. In
 // apiserver_longrunning_requests, the watch stays in the series of its request.
-func CountMoved(info *request.RequestInfo) (uncount func()) {
+func countMovedWatch(info *request.RequestInfo) (uncount func()) {
 	scope := metrics.CleanScope(info)
 	all := longRunningRequests.WithLabelValues(metrics.MethodWatch, info.APIGroup, info.APIVersion, info.Resource, info.Subresource, scope, metrics.APIServerComponent)
 	moved := sessionWatches.WithLabelValues(info.APIGroup, info.Resource, scope)

@@ -1,6 +1,4 @@
-// Package exitevents subscribes to containerd's container exit events, so that the node agent does not have to poll CRI
-// every second.
-package exitevents
+package nodeagent
 
 import (
 	"context"
@@ -18,13 +16,16 @@ import (
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
-// eventFilter selects the exits of containers and sandboxes. The topic /tasks/exit fires earlier, but long before CRI
-// shows the exit, and also for every exec probe.
-const eventFilter = `namespace=="k8s.io",topic=="/tasks/delete"`
+// This file subscribes to containerd's container exit events, so that the node agent does not have to poll CRI
+// every second.
 
-// Watcher receives exit events from containerd. An event is only a hint to list containers again. The source of truth
+// exitEventFilter selects the exits of containers and sandboxes. The topic /tasks/exit fires earlier, but long before CRI
+// shows the exit, and also for every exec probe.
+const exitEventFilter = `namespace=="k8s.io",topic=="/tasks/delete"`
+
+// exitWatcher receives exit events from containerd. An event is only a hint to list containers again. The source of truth
 // is CRI, which shows the exit a moment later.
-type Watcher struct {
+type exitWatcher struct {
 	relistRequests chan struct{} // signals that containers should be listed
 
 	mu                   sync.Mutex
@@ -32,17 +33,17 @@ type Watcher struct {
 	unconfirmedExitTimes map[string]time.Time // event time by container ID, until a listing confirms the exit
 }
 
-// New returns a Watcher that is not connected yet.
-func New() *Watcher {
-	return &Watcher{relistRequests: make(chan struct{}, 1), unconfirmedExitTimes: map[string]time.Time{}}
+// newExitWatcher returns an exitWatcher that is not connected yet.
+func newExitWatcher() *exitWatcher {
+	return &exitWatcher{relistRequests: make(chan struct{}, 1), unconfirmedExitTimes: map[string]time.Time{}}
 }
 
 // Changed receives a value when a container has exited, or the event stream has connected or disconnected.
-func (w *Watcher) Changed() <-chan struct{} { return w.relistRequests }
+func (w *exitWatcher) Changed() <-chan struct{} { return w.relistRequests }
 
 // Run receives events until ctx is cancelled or the runtime turns out not to support them. After an error it waits for
 // pause and subscribes again.
-func (w *Watcher) Run(ctx context.Context, conn grpc.ClientConnInterface, pause time.Duration) {
+func (w *exitWatcher) Run(ctx context.Context, conn grpc.ClientConnInterface, pause time.Duration) {
 	for {
 		if err := w.subscribe(ctx, conn); status.Code(err) == codes.Unimplemented || !delay.Sleep(ctx, pause) {
 			return
@@ -50,8 +51,8 @@ func (w *Watcher) Run(ctx context.Context, conn grpc.ClientConnInterface, pause 
 	}
 }
 
-func (w *Watcher) subscribe(ctx context.Context, conn grpc.ClientConnInterface) error {
-	stream, err := eventsapi.NewEventsClient(conn).Subscribe(ctx, &eventsapi.SubscribeRequest{Filters: []string{eventFilter}})
+func (w *exitWatcher) subscribe(ctx context.Context, conn grpc.ClientConnInterface) error {
+	stream, err := eventsapi.NewEventsClient(conn).Subscribe(ctx, &eventsapi.SubscribeRequest{Filters: []string{exitEventFilter}})
 	if err != nil {
 		return err
 	}
@@ -68,7 +69,7 @@ func (w *Watcher) subscribe(ctx context.Context, conn grpc.ClientConnInterface) 
 	}
 }
 
-func (w *Watcher) updateAndNotify(f func()) {
+func (w *exitWatcher) updateAndNotify(f func()) {
 	w.mu.Lock()
 	f()
 	w.mu.Unlock()
@@ -81,7 +82,7 @@ func (w *Watcher) updateAndNotify(f func()) {
 // Confirm matches the received events against a CRI listing that started at began. live has the IDs that were running
 // in that listing. Confirm returns whether the event stream is connected, and the time of the latest exit that CRI does
 // not show yet, or the zero time.
-func (w *Watcher) Confirm(began time.Time, live map[string]bool) (connected bool, latestUnconfirmed time.Time) {
+func (w *exitWatcher) Confirm(began time.Time, live map[string]bool) (connected bool, latestUnconfirmed time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.unconfirmedExitTimes, func(id string, at time.Time) bool { return at.Before(began) && !live[id] })

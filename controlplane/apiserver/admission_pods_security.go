@@ -1,4 +1,4 @@
-package admissionpods
+package apiserver
 
 import (
 	corev1 "k8s.io/api/core/v1"

@@ -1,6 +1,4 @@
-// Package noproxy keeps controld's requests to webhooks and aggregated API servers away from a site's HTTP proxy.
-// Kubernetes builds the clients for those from the environment, and offers no other setting.
-package noproxy
+package daemon
 
 import (
 	"cmp"
@@ -12,9 +10,12 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 )
 
-// ExemptCluster adds Service names, the pod and Service CIDRs and the peer's own subnet to this process's NO_PROXY. Call it
+// This file keeps controld's requests to webhooks and aggregated API servers away from a site's HTTP proxy.
+// Kubernetes builds the clients for those from the environment, and offers no other setting.
+
+// exemptClusterFromProxy adds Service names, the pod and Service CIDRs and the peer's own subnet to this process's NO_PROXY. Call it
 // before the first HTTP request, because net/http reads the environment only once.
-func ExemptCluster(id peer.Identity) error {
+func exemptClusterFromProxy(id peer.Identity) error {
 	entries := []string{".svc", id.Cluster.ClusterCIDR, id.Cluster.ServiceCIDR}
 	addresses, _ := net.InterfaceAddrs() // the subnet matters only for pods with hostNetwork
 	for _, address := range addresses {

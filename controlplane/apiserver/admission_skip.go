@@ -1,6 +1,4 @@
-// Package admissionskip is the server's side of internal/kube/admissionskip. Filter authorizes and audits a request's
-// header, and Decorate makes the plugins obey it.
-package admissionskip
+package apiserver
 
 import (
 	"context"
@@ -24,29 +22,32 @@ import (
 	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 )
 
-// auditAnnotation lists the plugins that a request has asked to skip.
-const auditAnnotation = "tripod.dev/skip-admission"
+// This file is the server's side of internal/kube/admissionskip. withAdmissionSkip authorizes and audits a request's
+// header, and skippableAdmission makes the plugins obey it.
 
-type contextKey struct{}
+// admissionSkipAnnotation lists the plugins that a request has asked to skip.
+const admissionSkipAnnotation = "tripod.dev/skip-admission"
 
-// Filter refuses the header unless the request's user may do everything in the cluster. It must follow impersonation.
-func Filter(next http.Handler, access authorizer.UnconditionalAuthorizer, serializer runtime.NegotiatedSerializer) http.Handler {
+type admissionSkipKey struct{}
+
+// withAdmissionSkip refuses the header unless the request's user may do everything in the cluster. It must follow impersonation.
+func withAdmissionSkip(next http.Handler, access authorizer.UnconditionalAuthorizer, serializer runtime.NegotiatedSerializer) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		names := r.Header.Values(admissionskip.Header)
 		if len(names) == 0 {
 			next.ServeHTTP(w, r)
 			return
 		}
-		if err := check(r.Context(), access, names); err != nil {
+		if err := checkAdmissionSkip(r.Context(), access, names); err != nil {
 			responsewriters.ErrorNegotiated(err, serializer, schema.GroupVersion{Version: "v1"}, w, r)
 			return
 		}
-		audit.AddAuditAnnotation(r.Context(), auditAnnotation, strings.Join(names, ","))
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), contextKey{}, names)))
+		audit.AddAuditAnnotation(r.Context(), admissionSkipAnnotation, strings.Join(names, ","))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), admissionSkipKey{}, names)))
 	})
 }
 
-func check(ctx context.Context, access authorizer.UnconditionalAuthorizer, names []string) error {
+func checkAdmissionSkip(ctx context.Context, access authorizer.UnconditionalAuthorizer, names []string) error {
 	refusal := apierrors.NewForbidden(schema.GroupResource{}, "",
 		fmt.Errorf("only a cluster administrator who is not a ServiceAccount may send the header %s", admissionskip.Header))
 	// The role edit can impersonate the ServiceAccounts of its namespace.
@@ -70,8 +71,8 @@ func check(ctx context.Context, access authorizer.UnconditionalAuthorizer, names
 	return nil
 }
 
-// Decorate is an admission.DecoratorFunc.
-func Decorate(plugin admission.Interface, name string) admission.Interface {
+// skippableAdmission is an admission.DecoratorFunc.
+func skippableAdmission(plugin admission.Interface, name string) admission.Interface {
 	if !slices.Contains(admissionskip.Plugins, admissionskip.Plugin(name)) {
 		return plugin
 	}
@@ -101,7 +102,7 @@ func (s skippable) isSkipped(ctx context.Context, a admission.Attributes) bool {
 	if s.name == admissionskip.LimitRanger && keepsSizeOfPendingClaim(a) {
 		return true
 	}
-	names, _ := ctx.Value(contextKey{}).([]string)
+	names, _ := ctx.Value(admissionSkipKey{}).([]string)
 	return slices.Contains(names, string(s.name)) && (s.name != admissionskip.ServiceAccount || a.IsDryRun())
 }
 

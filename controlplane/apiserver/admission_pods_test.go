@@ -1,4 +1,4 @@
-package admissionpods
+package apiserver
 
 import (
 	"fmt"
@@ -17,7 +17,7 @@ import (
 )
 
 // factoryWith has the replicas of each workload in the namespace shop. The workload "sandboxed" has a RuntimeClass.
-func factoryWith(t *testing.T, replicas map[string]int) (Factory, *podtabletest.Table) {
+func factoryWith(t *testing.T, replicas map[string]int) (admissionInformerFactory, *podtabletest.Table) {
 	factory, table := informers.NewSharedInformerFactory(fake.NewSimpleClientset(), 0), new(podtabletest.Table)
 	table.Install(factory)
 	rows := podtable.Rows(factory.Core().V1().Pods().Informer()).GetIndexer()
@@ -35,7 +35,7 @@ func factoryWith(t *testing.T, replicas map[string]int) (Factory, *podtabletest.
 			}
 		}
 	}
-	return Factory{factory}, table
+	return admissionInformerFactory{factory}, table
 }
 
 func TestPodSecurityList_DecodesOnlyPodsThatCanBeChecked(t *testing.T) {

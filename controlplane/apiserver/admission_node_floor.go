@@ -1,6 +1,4 @@
-// Package nodefloor keeps a noded that cannot run beside this release out of the cluster. Its Node is the first request in
-// which a joining noded names its version, and `noded join` shows why that request is refused.
-package nodefloor
+package apiserver
 
 import (
 	"context"
@@ -12,14 +10,19 @@ import (
 	"github.com/tripod-cluster/tripod/internal/release"
 )
 
-// Validator is a validating admission plugin.
-type Validator struct{}
+// This file keeps a noded that cannot run beside this release out of the cluster. Its Node is the first request in
+// which a joining noded names its version, and `noded join` shows why that request is refused.
+
+// nodeFloorValidator is a validating admission plugin.
+type nodeFloorValidator struct{}
 
 // Handles implements admission.Interface.
-func (Validator) Handles(operation admission.Operation) bool { return operation == admission.Create }
+func (nodeFloorValidator) Handles(operation admission.Operation) bool {
+	return operation == admission.Create
+}
 
 // Validate implements admission.ValidationInterface.
-func (Validator) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+func (nodeFloorValidator) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
 	node, isNode := a.GetObject().(*core.Node)
 	if !isNode || !release.IsBelowFloor(node.Status.NodeInfo.KubeletVersion) {
 		return nil

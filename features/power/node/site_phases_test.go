@@ -1,4 +1,4 @@
-package sitephases
+package node
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 
 // recordingAgent has one pod for each phase, once it knows its pods.
 type recordingAgent struct {
-	Agent
+	podStopper
 	podsKnown bool
 	stopped   []string
 }

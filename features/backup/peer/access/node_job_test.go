@@ -1,4 +1,4 @@
-package jobclient
+package access
 
 import (
 	"context"
@@ -44,7 +44,7 @@ func TestRun_WaitsWhileEventsArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := fakeNode{lines: strings.Repeat(`{"progress":{"bytes":1}}`+"\n", 300) + `{"done":true,"results":[{"outcome":"saved"}]}`}
 		var reported int64
-		got, err := Run(t.Context(), node, oneVolume, func(p sitebackup.Progress) { reported += p.Bytes })
+		got, err := runNodeJob(t.Context(), node, oneVolume, func(p sitebackup.Progress) { reported += p.Bytes })
 		if err != nil || len(got) != 1 || got[0].Outcome != sitebackup.Saved || reported != 300 {
 			t.Errorf("got %v (%v) after %d events, want one saved volume after 300", got, err, reported)
 		}
@@ -68,7 +68,7 @@ func TestRun_ReportsFailures(t *testing.T) {
 		"x...":                    {fakeNode{lines: `{"done":true,"error":"` + strings.Repeat("x", 2*maxTextBytes) + `"}`}, nil},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			_, err := Run(t.Context(), c.node, oneVolume, nil)
+			_, err := runNodeJob(t.Context(), c.node, oneVolume, nil)
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
@@ -82,7 +82,7 @@ func TestRun_ReportsFailures(t *testing.T) {
 }
 
 func TestRun_ReportsATooSmallVolume(t *testing.T) {
-	_, err := Run(t.Context(), fakeNode{lines: `{"done":true,"error":"no space","tooSmall":{"inodes":7}}`}, oneVolume, nil)
+	_, err := runNodeJob(t.Context(), fakeNode{lines: `{"done":true,"error":"no space","tooSmall":{"inodes":7}}`}, oneVolume, nil)
 	if got, ok := errors.AsType[*sitebackup.TooSmallError](err); !ok || got.AtMost.Inodes != 7 {
 		t.Errorf("got %#v, want a TooSmallError with the node's numbers", err)
 	}
@@ -91,7 +91,7 @@ func TestRun_ReportsATooSmallVolume(t *testing.T) {
 func TestRun_EndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Run(ctx, fakeNode{hang: true}, oneVolume, nil); !errors.Is(err, context.Canceled) {
+	if _, err := runNodeJob(ctx, fakeNode{hang: true}, oneVolume, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the cancellation", err)
 	}
 }

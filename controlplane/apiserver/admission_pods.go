@@ -1,5 +1,4 @@
-// Package admissionpods keeps upstream's admission plugins from decoding all pods of a namespace at once.
-package admissionpods
+package apiserver
 
 import (
 	corev1 "k8s.io/api/core/v1"
@@ -13,9 +12,11 @@ import (
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
-// Factory replaces the pod listers of a factory. It is only for admission plugins, because the typed list of a namespace
+// This file keeps upstream's admission plugins from decoding all pods of a namespace at once.
+
+// admissionInformerFactory replaces the pod listers of a factory. It is only for admission plugins, because the typed list of a namespace
 // suits only PodSecurity. No other plugin uses that list.
-type Factory struct {
+type admissionInformerFactory struct {
 	informers.SharedInformerFactory
 }
 
@@ -27,7 +28,9 @@ type (
 )
 
 // Core implements informers.SharedInformerFactory.
-func (f Factory) Core() core.Interface { return coreGroup{f.SharedInformerFactory.Core()} }
+func (f admissionInformerFactory) Core() core.Interface {
+	return coreGroup{f.SharedInformerFactory.Core()}
+}
 
 func (g coreGroup) V1() coreinformers.Interface { return coreVersion{g.Interface.V1()} }
 
@@ -38,7 +41,7 @@ func (i podInformer) Lister() corelisters.PodLister {
 }
 
 // ForResource provides the parameters of admission policies.
-func (f Factory) ForResource(resource schema.GroupVersionResource) (informers.GenericInformer, error) {
+func (f admissionInformerFactory) ForResource(resource schema.GroupVersionResource) (informers.GenericInformer, error) {
 	informer, err := f.SharedInformerFactory.ForResource(resource)
 	if err != nil {
 		return nil, err

@@ -1,5 +1,4 @@
-// Package sitephases does the work of a node in each phase of `controld poweroff`: it stops pods, and powers the host off.
-package sitephases
+package node
 
 import (
 	"bytes"
@@ -19,6 +18,8 @@ import (
 	"github.com/tripod-cluster/tripod/features/power/sitepower"
 )
 
+// This file does the work of a node in each phase of `controld poweroff`: it stops pods, and powers the host off.
+
 const (
 	// siteStateFile is outside of /run/noded, which systemd removes when noded restarts.
 	siteStateFile = "/run/noded-poweroff.json"
@@ -29,15 +30,15 @@ const (
 	exitTimeout = 3 * time.Second
 )
 
-// Agent is the part of nodeagent.Agent that a site power-off uses.
-type Agent interface {
+// podStopper is the part of nodeagent.Agent that a site power-off uses.
+type podStopper interface {
 	StopPods(ctx context.Context, within time.Duration, selected func(*corev1.Pod) bool) error
 	Close(ctx context.Context, within time.Duration)
 	Open()
 }
 
-// NewSequence returns this node's part in `controld poweroff`.
-func NewSequence(agent Agent, log *slog.Logger) *sitepower.Sequence {
+// newSiteSequence returns this node's part in `controld poweroff`.
+func newSiteSequence(agent podStopper, log *slog.Logger) *sitepower.Sequence {
 	phases := &sitePhases{agent: agent}
 	return sitepower.NewSequence(sitepower.Config{
 		StateFile: siteStateFile, Boot: sitepower.CurrentBoot(), Log: log,
@@ -52,7 +53,7 @@ func NewSequence(agent Agent, log *slog.Logger) *sitepower.Sequence {
 }
 
 type sitePhases struct {
-	agent Agent
+	agent podStopper
 	// begun is the number of phases whose pods the agent has begun to stop.
 	begun atomic.Int32
 }

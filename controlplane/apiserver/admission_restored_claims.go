@@ -1,8 +1,4 @@
-// Package restoredclaims lets the original manifest of a PVC be applied after the PVC was restored from a backup set.
-//
-// A restored PVC has another volume and another data source than its manifest may name. These fields are immutable, so the
-// API would refuse the manifest, and a tool that then replaces the PVC would delete the restored data.
-package restoredclaims
+package apiserver
 
 import (
 	"context"
@@ -21,28 +17,35 @@ import (
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 )
 
-// Mutator is a mutating admission plugin.
-type Mutator struct{}
+// This file lets the original manifest of a PVC be applied after the PVC was restored from a backup set.
+//
+// A restored PVC has another volume and another data source than its manifest may name. These fields are immutable, so the
+// API would refuse the manifest, and a tool that then replaces the PVC would delete the restored data.
+
+// restoredClaimMutator is a mutating admission plugin.
+type restoredClaimMutator struct{}
 
 // Handles implements admission.Interface.
-func (Mutator) Handles(operation admission.Operation) bool { return operation == admission.Update }
+func (restoredClaimMutator) Handles(operation admission.Operation) bool {
+	return operation == admission.Update
+}
 
 // Admit implements admission.MutationInterface. It keeps the fields that the restore has replaced, and warns the client.
-func (Mutator) Admit(ctx context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+func (restoredClaimMutator) Admit(ctx context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
 	claim, isClaim := a.GetObject().(*core.PersistentVolumeClaim)
 	old, hasOld := a.GetOldObject().(*core.PersistentVolumeClaim)
-	if !isClaim || !hasOld || a.GetSubresource() != "" || !isRestored(old) {
+	if !isClaim || !hasOld || a.GetSubresource() != "" || !isRestoredClaim(old) {
 		return nil
 	}
 	var kept []string
-	keep(&kept, "dataSource", &claim.Spec.DataSource, old.Spec.DataSource.DeepCopy())
-	keep(&kept, "dataSourceRef", &claim.Spec.DataSourceRef, old.Spec.DataSourceRef.DeepCopy())
-	keep(&kept, "selector", &claim.Spec.Selector, old.Spec.Selector.DeepCopy())
+	keepStored(&kept, "dataSource", &claim.Spec.DataSource, old.Spec.DataSource.DeepCopy())
+	keepStored(&kept, "dataSourceRef", &claim.Spec.DataSourceRef, old.Spec.DataSourceRef.DeepCopy())
+	keepStored(&kept, "selector", &claim.Spec.Selector, old.Spec.Selector.DeepCopy())
 	if ptr.Equal(claim.Spec.StorageClassName, new("")) && old.Spec.StorageClassName != nil { // The old volume had no class.
-		keep(&kept, "storageClassName", &claim.Spec.StorageClassName, new(*old.Spec.StorageClassName))
+		keepStored(&kept, "storageClassName", &claim.Spec.StorageClassName, new(*old.Spec.StorageClassName))
 	}
 	if old.Spec.VolumeName != "" || !isBinding(a, claim) {
-		keep(&kept, "volumeName", &claim.Spec.VolumeName, old.Spec.VolumeName)
+		keepStored(&kept, "volumeName", &claim.Spec.VolumeName, old.Spec.VolumeName)
 	}
 	if claim.Spec.VolumeName == "" { // A manifest that was exported from a bound PVC would make this one Lost.
 		delete(claim.Annotations, volume.AnnBindCompleted)
@@ -53,7 +56,7 @@ func (Mutator) Admit(ctx context.Context, a admission.Attributes, _ admission.Ob
 	return nil
 }
 
-func isRestored(claim *core.PersistentVolumeClaim) bool {
+func isRestoredClaim(claim *core.PersistentVolumeClaim) bool {
 	ref := claim.Spec.DataSourceRef
 	return ref != nil && ptr.Deref(ref.APIGroup, "") == sitebackup.SourceGroup && ref.Kind == sitebackup.SourceKind
 }
@@ -64,8 +67,8 @@ func isBinding(a admission.Attributes, claim *core.PersistentVolumeClaim) bool {
 	return a.GetUserInfo().GetName() == binder || claim.Spec.VolumeName == restoreclaim.VolumeName(&claim.ObjectMeta)
 }
 
-// keep sets a field to its old value, and notes its name if that changes it.
-func keep[T any](kept *[]string, name string, field *T, old T) {
+// keepStored sets a field to its old value, and notes its name if that changes it.
+func keepStored[T any](kept *[]string, name string, field *T, old T) {
 	if !equality.Semantic.DeepEqual(*field, old) {
 		*field, *kept = old, append(*kept, "spec."+name)
 	}

@@ -1,4 +1,4 @@
-package admissionpods
+package apiserver
 
 import (
 	"k8s.io/apimachinery/pkg/labels"

@@ -1,4 +1,4 @@
-package nodefloor
+package apiserver
 
 import (
 	"fmt"
@@ -19,7 +19,7 @@ func TestValidate_RefusesOnlyANodedBelowTheFloor(t *testing.T) {
 		node := &core.Node{Status: core.NodeStatus{NodeInfo: core.NodeSystemInfo{KubeletVersion: version}}}
 		request := admission.NewAttributesRecord(node, nil, core.Kind("Node").WithVersion("v1"), "", "n",
 			core.Resource("nodes").WithVersion("v1"), "", admission.Create, nil, false, nil)
-		err := Validator{}.Validate(t.Context(), request, nil)
+		err := nodeFloorValidator{}.Validate(t.Context(), request, nil)
 		if (err != nil) != wantRefused || strings.Contains(fmt.Sprint(err), "upgrade to 0.2.0 first") != wantRefused {
 			t.Errorf("%q: got %v, want refused=%t", version, err, wantRefused)
 		}

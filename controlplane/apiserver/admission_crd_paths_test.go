@@ -1,4 +1,4 @@
-package crdpaths
+package apiserver
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ import (
 func TestValidate_RejectsOnlyNewPathsWithRange(t *testing.T) {
 	validate := func(crd, old runtime.Object) error {
 		attributes := admission.NewAttributesRecord(crd, old, schema.GroupVersionKind{}, "", "crd", schema.GroupVersionResource{}, "", admission.Update, nil, false, nil)
-		return Validator{}.Validate(t.Context(), attributes, nil)
+		return crdPathValidator{}.Validate(t.Context(), attributes, nil)
 	}
 	for path, wantRejected := range map[string]bool{
 		`.spec.range`: false,
