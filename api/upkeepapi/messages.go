@@ -89,3 +89,6 @@ type Report struct {
 
 // Own lists the packages that a Tripod upgrade changes. A kubectl from another vendor is left unchanged.
 var Own = []string{"controld", "kubectl", "noded", "tripod-kubectl"}
+
+// AptPath is the URL path of the apt repository on every peer.
+const AptPath = "/tripod/v1/apt/"

@@ -2,6 +2,7 @@ package supply
 
 import (
 	"cmp"
+	"regexp"
 	"strings"
 
 	"github.com/distribution/reference"
@@ -87,3 +88,10 @@ func (c *Catalog) usersByNeededItem(g ownershipGraph, needs Needs) map[string]st
 	g.propagateKeepReasons(needed)
 	return needed
 }
+
+// imageReferencePattern matches words that may be image references. Kubernetes operators receive such references in arguments and
+// custom resources.
+var imageReferencePattern = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
+
+// ImageReferences returns the words in text that may be image references.
+func ImageReferences(text string) []string { return imageReferencePattern.FindAllString(text, -1) }

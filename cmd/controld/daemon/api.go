@@ -17,7 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/apiport"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/systemd"
-	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
+	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
 )
 
@@ -133,7 +133,7 @@ func (p *Peer) mountRoutes(ctx context.Context, conf *apiserver.Config) {
 	routes := apiport.NewRoutes(handlers, apiserver.PeersOnly)
 	conf.Handlers, conf.Streams = routes.Handlers, routes.Streams
 	conf.Before = func(next http.Handler) http.Handler {
-		authenticated := p.tokens.WithPeerTokens(upgradepeer.WithBasicAuth(next))
+		authenticated := p.tokens.WithPeerTokens(supplypeer.WithBasicAuth(next))
 		return p.security.WithWriteDrain(routes.WithAnonymous(authenticated))
 	}
 }

@@ -25,6 +25,8 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/peer/adminaccess"
 	"github.com/tripod-cluster/tripod/features/security/peer/cis"
 	sitednspeer "github.com/tripod-cluster/tripod/features/sitedns/peer"
+	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
+	timesyncpeer "github.com/tripod-cluster/tripod/features/timesync/peer"
 	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
 	"github.com/tripod-cluster/tripod/scheduling/simulation"
@@ -35,7 +37,6 @@ import (
 func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	local := p.local
 	// These functions break the dependency cycles. Nothing calls them before the peer runs.
-	var supply *upgradepeer.Server
 	all := func() feature.List { return p.features }
 	simulate := func() (*simulation.Simulation, error) { return p.leader.Simulate() }
 
@@ -52,10 +53,12 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
 	fencer := newFencing(local, hostPower, sitePower)
 	predictor := whatifpeer.New(local, simulate, fencer, storage)
-	supply = upgradepeer.Open(local, applications, upgradepeer.UpgradeDependencies{Snapshots: p.snapshots, Predictor: predictor, Ceph: storage})
-	storage.Changes.UpgradePlan = supply.Upgrades.PlanVersion
-	p.version = p.newMinorUpgrade(o.Options, applications, supply)
-	supply.Upgrades.Removals, supply.Upgrades.CheckSpace = p.version, p.space.Memory.CheckSpace
+	supply, timeService := supplypeer.Open(local), timesyncpeer.Service{Peer: local}
+	upgrades := upgradepeer.New(local, upgradepeer.Dependencies{Supply: supply, Time: timeService, Snapshots: p.snapshots, Predictor: predictor, Ceph: storage})
+	supply.Consumers = supplyConsumers(upgrades, applications)
+	p.version = p.newMinorUpgrade(o.Options, applications, upgrades)
+	upgrades.Upgrades.Removals, upgrades.Upgrades.CheckSpace = p.version, p.space.Memory.CheckSpace
+	storage.Changes.UpgradePlan = upgrades.Upgrades.PlanVersion
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
 	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
 	p.status = status.New(local, all, p.leader.Status)
@@ -82,14 +85,14 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		p.snapshots.Feature(),
 		noderole.Labeler{Members: local.Raft.Members, API: p.api, PKI: local.PKI, Log: local.Log}.Feature(),
 		applications.Feature(),
-		supply.SupplyFeature(), // Its node settings depend on those of p.certs.
-		supply.UpgradeFeature(),
+		supply.Feature(), // Its node settings depend on those of p.certs.
+		upgrades.Feature(),
 		backups.Feature(),
 		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath, Holds: holds}, backups),
 		restores.Feature(),
 		storage.Feature(),
 		p.version.Feature(),
-		supply.TimeSyncFeature(),
+		timeService.Feature(), // Its node settings depend on those of p.certs.
 		p.status.Feature(),
 		configFeature(local, o.Options),
 		p.addresses.Feature(local, o.nextStart, p.answersAt, storage.CheckAddressChange),
@@ -108,7 +111,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),
-		p.timeline.Feature(supply.Upgrades),
+		p.timeline.Feature(upgrades.Upgrades),
 		explainer.Feature(),
 		predictor.Feature(),
 		reporter.Feature(),

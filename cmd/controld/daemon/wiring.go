@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controllers"
@@ -38,8 +40,10 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
 	"github.com/tripod-cluster/tripod/features/security/peer/hardening"
 	"github.com/tripod-cluster/tripod/features/security/peer/snapshotkeys"
+	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
 	"github.com/tripod-cluster/tripod/features/upgrade/minorupgrade"
 	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
+	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -81,7 +85,7 @@ func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager) harde
 	}
 }
 
-func (p *Peer) newMinorUpgrade(o Options, applications *applicationspeer.Manager, supply *upgradepeer.Server) *minorupgrade.Manager {
+func (p *Peer) newMinorUpgrade(o Options, applications *applicationspeer.Manager, upgrades *upgradepeer.Server) *minorupgrade.Manager {
 	local := p.local
 	return minorupgrade.New(minorupgrade.Config{
 		Identity: local.Identity, Settings: local.Config, Records: local.Records, Raft: local.Raft, Operations: local.Operations, Log: local.Log,
@@ -89,7 +93,7 @@ func (p *Peer) newMinorUpgrade(o Options, applications *applicationspeer.Manager
 		Decrypter: func(ctx context.Context) minorupgrade.DecryptFunc {
 			return snapshotkeys.Decrypter(ctx, local.Config, nil, nil)
 		},
-		UpgradePlan: supply.Upgrades.PlanVersion, DrainWrites: p.security.DrainWrites,
+		UpgradePlan: upgrades.Upgrades.PlanVersion, DrainWrites: p.security.DrainWrites,
 		CheckNextStart: func() error { return o.nextStartWith(local, local.Security()) },
 		Snapshot: func(ctx context.Context) (string, error) {
 			file, err := p.snapshots.SaveCurrent(ctx)
@@ -105,7 +109,17 @@ func newNetworks(p *feature.Peer, cas *certs.Manager) *networkspeer.Manager {
 	}
 }
 
-func newMembership(p *feature.Peer, cas *certs.Manager, secrets *secretstore.Store, server *upgradepeer.Server) *membershippeer.Manager {
+func supplyConsumers(upgrades *upgradepeer.Server, applications *applicationspeer.Manager) supplypeer.Consumers {
+	return supplypeer.Consumers{
+		AddApplicationNeeds: applications.AddNeeds, AddUpgradeNeeds: upgrades.Upgrades.Needs,
+		InstalledVersion: upgrades.InstalledVersion, SetupScript: upkeep.SetupScript, VersionNotes: upgrades.VersionNotes,
+		Warnings: func(ctx context.Context, peers []peer.PeerStatus) []health.Warning {
+			return append(upgrades.Warnings(), applications.Warnings(ctx, peers)...)
+		},
+	}
+}
+
+func newMembership(p *feature.Peer, cas *certs.Manager, secrets *secretstore.Store, server *supplypeer.Server) *membershippeer.Manager {
 	return &membershippeer.Manager{
 		Identity: p.Identity, PKI: p.PKI, Raft: p.Raft, Sync: p.Sync, Secrets: secrets,
 		Document: cas.Rotator.Document, CheckRemoval: server.Supply.CheckPeerRemoval, Log: p.Log,
@@ -115,7 +129,7 @@ func newMembership(p *feature.Peer, cas *certs.Manager, secrets *secretstore.Sto
 	}
 }
 
-func newTokenIssuer(p *feature.Peer, api *localapi.Handle, secrets *secretstore.Store, server *upgradepeer.Server) *membershippeer.TokenIssuer {
+func newTokenIssuer(p *feature.Peer, api *localapi.Handle, secrets *secretstore.Store, server *supplypeer.Server) *membershippeer.TokenIssuer {
 	return &membershippeer.TokenIssuer{
 		Identity: p.Identity, APIPort: p.Config.APIPort, PKI: p.PKI, API: api, Secrets: secrets,
 		Records: p.Records, Catalog: server.Supply.Catalog,

@@ -11,18 +11,20 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peerapi"
 	"github.com/tripod-cluster/tripod/api/upkeepapi"
-	"github.com/tripod-cluster/tripod/features/supply"
+	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
+	timesyncpeer "github.com/tripod-cluster/tripod/features/timesync/peer"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 // desiredStateProvider provides each host's upgrade agent with its desired state. The parts that all hosts share are computed once
 // per change.
 type desiredStateProvider struct {
-	supply   *supply.Replicator
+	supply   *supplypeer.Server
+	time     timesyncpeer.Service
 	upgrades *upgrade.Coordinator
-	apt      *aptConfigurator
-	raft     Raft
+	raft     *raftfsm.Node
 
 	mu          sync.Mutex
 	sharedState upkeepapi.DesiredState
@@ -33,7 +35,7 @@ type desiredStateProvider struct {
 }
 
 func (d *desiredStateProvider) refreshDesiredState() error {
-	c, err := d.supply.Catalog()
+	c, err := d.supply.Supply.Catalog()
 	if err != nil {
 		return err
 	}
@@ -43,13 +45,13 @@ func (d *desiredStateProvider) refreshDesiredState() error {
 	}
 	common := upkeepapi.DesiredState{Images: c.Images > 0, Upgrading: plan.Open()}
 	var timeErr error // It must not hold back an upgrade.
-	common.Time, timeErr = d.timeSettings()
+	common.Time, timeErr = d.time.NodeSettings()
 	var peerApt *upkeepapi.Apt
 	if c.Packages > 0 {
-		if common.Apt, err = d.apt.aptSettings(); err != nil {
+		if common.Apt, err = d.supply.AptSettings(); err != nil {
 			return err
 		}
-		if peerApt, err = d.apt.withPeerPassword(*common.Apt); err != nil {
+		if peerApt, err = d.supply.WithPeerPassword(*common.Apt); err != nil {
 			return err
 		}
 	}

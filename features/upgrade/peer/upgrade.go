@@ -4,34 +4,55 @@ import (
 	"context"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/nodefeed"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/peerapi"
 	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/backup/peer/snapshots"
 	"github.com/tripod-cluster/tripod/features/supply"
+	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
+	timesyncpeer "github.com/tripod-cluster/tripod/features/timesync/peer"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// UpgradeDependencies are the other features that an upgrade uses.
-type UpgradeDependencies struct {
+// Dependencies are the other features that an upgrade uses.
+type Dependencies struct {
+	Supply    *supplypeer.Server
+	Time      timesyncpeer.Service
 	Snapshots *snapshots.Manager
 	Predictor *whatifpeer.Predictor
 	Ceph      upgrade.Ceph
 }
 
-func (s *Server) newCoordinator(d UpgradeDependencies) *upgrade.Coordinator {
-	return &upgrade.Coordinator{
-		Records: s.Records, Supply: s.Supply, Cluster: upgradeClusterAdapter{Peer: s.Peer, snapshots: d.Snapshots},
-		Drains: d.Predictor.Local, Ceph: d.Ceph, Operations: s.Operations, Log: s.Log,
-	}
+// Server owns this peer's upgrade coordinator.
+type Server struct {
+	*feature.Peer
+	Upgrades *upgrade.Coordinator
+
+	desired *desiredStateProvider
 }
 
-// UpgradeFeature serves `controld upgrade`, advances the plan on the leader, and gives each host its task.
-func (s *Server) UpgradeFeature() feature.Feature {
+// New returns a Server. It starts nothing.
+func New(p *feature.Peer, d Dependencies) *Server {
+	upgrades := &upgrade.Coordinator{
+		Records: p.Records, Supply: d.Supply.Supply, Cluster: upgradeClusterAdapter{Peer: p, snapshots: d.Snapshots},
+		Drains: d.Predictor.Local, Ceph: d.Ceph, Operations: p.Operations, Log: p.Log,
+	}
+	return &Server{Peer: p, Upgrades: upgrades, desired: &desiredStateProvider{supply: d.Supply, time: d.Time, upgrades: upgrades, raft: p.Raft}}
+}
+
+// InstalledVersion returns the version of Tripod that this peer has reported.
+func (s *Server) InstalledVersion() string {
+	return s.Upgrades.Installed(upgrade.Host{Role: upgrade.Peer, Name: s.Identity.Name})
+}
+
+// Feature serves `controld upgrade`, advances the plan on the leader, and gives each host its task.
+func (s *Server) Feature() feature.Feature {
 	return feature.Feature{
 		Tasks: []feature.Task{
 			{Name: "desired state", Run: s.SyncDesiredStates, Scope: feature.NotInDrill},
@@ -39,8 +60,18 @@ func (s *Server) UpgradeFeature() feature.Feature {
 		},
 		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("upgrade", s.Operations.UnlessSuspended(operation.Upgrade, s.Upgrades.Lead))},
 		Routes:      s.upgradeRoutes(),
+		APIRoutes:   s.nodeRoutes,
+		Metrics:     s.metrics(),
 		Operations:  feature.Operations{operation.Upgrade: s.Upgrades.Unfinished},
 	}
+}
+
+func (s *Server) nodeRoutes(ctx context.Context) []hostapi.Handler {
+	desiredState := hostapi.Handle(peerapi.DesiredStateRoute, s.desired.serveDesiredState)
+	return feature.CancelledWith(ctx,
+		hostapi.HandleRaw(peerapi.DesiredStateRoute, nodefeed.LimitAge(desiredState).ServeHTTP),
+		hostapi.Handle(peerapi.UpkeepReportRoute, hostapi.NoResponse(s.desired.storeNodeReport)),
+	)
 }
 
 func (s *Server) upgradeRoutes() []hostapi.Handler {

@@ -88,7 +88,7 @@ func TestApt_NodedKeepsPeerPasswordWhileHostIsPeer(t *testing.T) {
 		t.Helper()
 		conf, answer := filepath.Join(root, "apt.conf"), filepath.Join(t.TempDir(), "answer")
 		writeFile(t, conf, `Dir "`+root+`"; APT::Sandbox::User ""; Acquire::https::Proxy "DIRECT"; Dir::Etc::Parts "none"; Acquire::https::CaInfo "`+root+aptConfigDir+`/ca.crt";`+"\n")
-		c := exec.Command("/usr/lib/apt/apt-helper", "download-file", server.URL+AptPath+"Packages", answer)
+		c := exec.Command("/usr/lib/apt/apt-helper", "download-file", server.URL+upkeepapi.AptPath+"Packages", answer)
 		c.Env = []string{"APT_CONFIG=" + conf}
 		if out, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("apt-helper: %v\n%s", err, out)

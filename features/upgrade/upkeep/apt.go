@@ -20,8 +20,6 @@ import (
 )
 
 const (
-	// AptPath is the URL path of the apt repository on every peer.
-	AptPath = "/tripod/v1/apt/"
 	// AptUser is the user name for Apt.Password.
 	AptUser = "apt"
 
@@ -48,14 +46,14 @@ const (
 // The suite is part of the mirrors' URLs, not of the sources list, from which apt names its package lists. The lists
 // thus stay valid during an upgrade, while an old and a new daemon on one host both write these files.
 func aptFiles(a upkeepapi.Apt, suite string) []atomicfile.File {
-	repository := AptPath + "suites/" + suite + "/"
+	repository := upkeepapi.AptPath + "suites/" + suite + "/"
 	const mark = "# Written by Tripod, and again when its peers change.\n"
 	mirrors, conf, auth, peerAuth := mark, mark, mark, mark
 	for _, p := range a.Peers {
 		host, _, _ := net.SplitHostPort(p)
 		mirrors += "https://" + p + repository + "\n"
 		conf += fmt.Sprintf("Acquire::https::%[1]s::CaInfo \"%[2]s/ca.crt\";\nAcquire::https::Proxy::%[1]s \"DIRECT\";\n", host, aptConfigDir)
-		login := fmt.Sprintf("machine %s:%s%s login %s password ", host, p[strings.LastIndex(p, ":")+1:], AptPath, AptUser)
+		login := fmt.Sprintf("machine %s:%s%s login %s password ", host, p[strings.LastIndex(p, ":")+1:], upkeepapi.AptPath, AptUser)
 		auth += login + a.Password + "\n"
 		peerAuth += login + a.PeerPassword + "\n"
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
@@ -95,7 +96,7 @@ func checkApplicationsArePrivate(s site) {
 	s.Host(3).Run(s, `[ -z "$(find /var/cache/apt/archives -name 'shop_*.deb' -perm /o=r)" ]`)
 	s.Host(4).Run(s, fmt.Sprintf("apt-get update -qq; apt-cache show noded >/dev/null; [ ! -e %s ]", upkeep.PeerAuthFile))
 	s.Host(4).ExpectFailure(s, "apt-get download shop", "Unable to locate package shop")
-	s.Host(4).ExpectFailure(s, fmt.Sprintf("/usr/lib/apt/apt-helper download-file https://%s:6443%spool/%s/shop.deb /tmp/shop.deb", s.Host(1).Addr(), upkeep.AptPath, sum), "404")
+	s.Host(4).ExpectFailure(s, fmt.Sprintf("/usr/lib/apt/apt-helper download-file https://%s:6443%spool/%s/shop.deb /tmp/shop.deb", s.Host(1).Addr(), upkeepapi.AptPath, sum), "404")
 }
 
 func checkCorruptionRejected(s site) {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,14 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
-
-// imageReferencePattern matches words that may be image references. Kubernetes operators receive such references in arguments and
-// custom resources.
-var imageReferencePattern = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
 
 // artifactsInUse returns the artifacts that garbage collection must keep: the images of pods, pod templates and applications,
 // the charts of Helm releases, and the packages of hosts.
@@ -29,31 +23,22 @@ func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
 	if err != nil {
 		return nil, err
 	}
-	needs, err := artifactsUsedByWorkloads(ctx, kube, pods, s.apps.List)
-	if err != nil {
+	needs := supply.Needs{}
+	if err := s.Consumers.AddApplicationNeeds(ctx, needs); err != nil {
+		return nil, err
+	}
+	if err := addWorkloadImages(ctx, kube, pods, needs); err != nil {
 		return nil, err
 	}
 	catalog, err := s.Supply.Catalog()
 	if err != nil {
 		return nil, err
 	}
-	return needs, errors.Join(s.Upgrades.Needs(ctx, needs), addDeployedCharts(ctx, kube, catalog, s.Supply.Shelf, needs))
+	return needs, errors.Join(s.Consumers.AddUpgradeNeeds(ctx, needs), addDeployedCharts(ctx, kube, catalog, s.Supply.Shelf, needs))
 }
 
-// artifactsUsedByWorkloads returns what applications, pods and pod templates need. It fails unless it has read all of them.
-func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, pods []*podtable.Row, listApplications func(context.Context) (map[string]*applications.Record, error)) (supply.Needs, error) {
-	needs := supply.Needs{}
-	apps, err := listApplications(ctx)
-	for name, r := range apps {
-		text, err := r.Manifests()
-		if err != nil {
-			return nil, fmt.Errorf("read the manifests of application %s: %w", name, err)
-		}
-		needs.Application(name, r.Version)
-		for _, word := range imageReferencePattern.FindAll(text, -1) {
-			needs.Image(string(word), "application "+name)
-		}
-	}
+// addWorkloadImages adds what pods and pod templates need. It fails unless it has read all of them.
+func addWorkloadImages(ctx context.Context, kube kubernetes.Interface, pods []*podtable.Row, needs supply.Needs) error {
 	visit := func(kind string, o metav1.Object, spec *v1.PodSpec) {
 		images := podSpecImages(spec)
 		if kind != "pod" { // pods are numerous and only repeat their templates
@@ -63,9 +48,9 @@ func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, po
 			needs.Image(image, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
 		}
 	}
-	revisions, revisionsErr := kube.AppsV1().ControllerRevisions("").List(ctx, metav1.ListOptions{})
-	if err := errors.Join(err, revisionsErr); err != nil {
-		return nil, err
+	revisions, err := kube.AppsV1().ControllerRevisions("").List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
 	}
 	for _, r := range revisions.Items { // the earlier templates of StatefulSets and DaemonSets
 		var revision struct {
@@ -84,7 +69,7 @@ func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, po
 			}
 		}
 	}
-	return needs, err
+	return err
 }
 
 func podSpecImages(spec *v1.PodSpec) (images []string) {
@@ -112,7 +97,7 @@ func imagesInArgsAndEnv(spec *v1.PodSpec) (images []string) {
 		for _, e := range c.Env {
 			words = append(words, e.Value)
 		}
-		images = append(images, imageReferencePattern.FindAllString(strings.Join(words, " "), -1)...)
+		images = append(images, supply.ImageReferences(strings.Join(words, " "))...)
 	}
 	return images
 }

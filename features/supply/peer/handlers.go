@@ -8,15 +8,14 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/api/nodefeed"
-	"github.com/tripod-cluster/tripod/api/peerapi"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/apiport"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/supply/registry"
 	"github.com/tripod-cluster/tripod/features/supply/relay"
 	"github.com/tripod-cluster/tripod/features/supply/repository"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -26,7 +25,7 @@ var (
 	registryRoute = hostapi.Define[hostapi.Raw, hostapi.Raw](hostapi.Spec{
 		Path: registry.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized, Stream: true,
 	})
-	aptRoute   = hostapi.Define[hostapi.None, hostapi.Raw](hostapi.Spec{Path: upkeep.AptPath, Listener: hostapi.PeerAPI, Caller: hostapi.Anonymous})
+	aptRoute   = hostapi.Define[hostapi.None, hostapi.Raw](hostapi.Spec{Path: upkeepapi.AptPath, Listener: hostapi.PeerAPI, Caller: hostapi.Anonymous})
 	setupRoute = hostapi.Define[hostapi.None, hostapi.Raw](hostapi.Spec{
 		Path: apiserver.PathSetup, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized, Stream: true,
 	})
@@ -35,36 +34,23 @@ var (
 	})
 )
 
-// APIRoutes returns the routes for the API port. Running requests are cancelled with ctx, and their clients continue with
-// another peer.
+// APIRoutes returns the routes for the API port.
 func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
 	images := &registry.Server{Keeper: s.Supply, Port: s.Config.APIPort, Relay: s.relayURL, User: apiport.UserName, Log: s.Log}
-	desiredState := hostapi.Handle(peerapi.DesiredStateRoute, s.desired.serveDesiredState)
-	routes := []hostapi.Handler{
+	return feature.CancelledWith(ctx,
 		hostapi.HandleRaw(registryRoute, images.ServeHTTP),
 		hostapi.HandleRaw(aptRoute, s.servePackages),
-		hostapi.HandleRaw(setupRoute, s.apt.serveSetupScript),
+		hostapi.HandleRaw(setupRoute, s.serveSetupScript),
 		hostapi.HandleRaw(supplyRoute, restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyAPI().Handler()).ServeHTTP),
-		hostapi.HandleRaw(peerapi.DesiredStateRoute, nodefeed.LimitAge(desiredState).ServeHTTP),
-		hostapi.Handle(peerapi.UpkeepReportRoute, hostapi.NoResponse(s.desired.storeNodeReport)),
-	}
-	for i, h := range routes {
-		routes[i].Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			requestCtx, cancel := context.WithCancel(r.Context())
-			defer cancel()
-			defer context.AfterFunc(ctx, cancel)()
-			h.ServeHTTP(w, r.WithContext(requestCtx))
-		})
-	}
-	return routes
+	)
 }
 
 // servePackages requires an apt password. Only the peers' password gives access to application packages.
 func (s *Server) servePackages(w http.ResponseWriter, r *http.Request) {
-	packages := repository.Server{Keeper: s.Supply, Key: s.apt.signingKey}
+	packages := repository.Server{Keeper: s.Supply, Key: s.signingKey}
 	switch _, password, _ := r.BasicAuth(); {
-	case s.apt.passwordMatches(purposePassword, password):
-	case s.apt.passwordMatches(purposePeerPassword, password):
+	case s.passwordMatches(purposePassword, password):
+	case s.passwordMatches(purposePeerPassword, password):
 		packages.Applications = true
 	default:
 		requestBasicAuth(w)

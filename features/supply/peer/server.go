@@ -1,3 +1,4 @@
+// Package peer serves the supply, which is the cluster's built-in image registry and apt repository.
 package peer
 
 import (
@@ -7,49 +8,46 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
-	applicationspeer "github.com/tripod-cluster/tripod/features/applications/peer"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/supply/intake"
-	"github.com/tripod-cluster/tripod/features/upgrade"
-	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// Raft is the part of raftfsm.Node that this package uses.
-type Raft interface {
-	ClusterID() uint64
-	ID() raftfsm.PeerID
-	Members() []raftfsm.Member
-	ReadIndex(ctx context.Context) error
-	Status(ctx context.Context) raftfsm.Status
+// Consumers connects the supply to the features that install from it: upgrades and applications.
+type Consumers struct {
+	// AddApplicationNeeds and AddUpgradeNeeds add what garbage collection must keep.
+	AddApplicationNeeds, AddUpgradeNeeds func(context.Context, supply.Needs) error
+	// InstalledVersion returns the version of Tripod on this peer, which apt pins on new hosts.
+	InstalledVersion func() string
+	// SetupScript returns the script that configures apt on a new host.
+	SetupScript func(upkeepapi.Apt) string
+	// Warnings and VersionNotes appear in the supply's section of the status.
+	Warnings     func(context.Context, []peer.PeerStatus) []health.Warning
+	VersionNotes func([]peer.PeerStatus, []peer.NodeStatus) []string
 }
 
-// Server owns this peer's copy of the supply and its upgrade coordinator.
+// Server owns this peer's copy of the supply.
 type Server struct {
 	*feature.Peer
-	Supply   *supply.Replicator
-	Upgrades *upgrade.Coordinator
+	Supply *supply.Replicator
+	// Consumers must be set before the feature runs. They need Supply first.
+	Consumers Consumers
 
-	apps    *applicationspeer.Manager
-	apt     *aptConfigurator
-	desired *desiredStateProvider
-	stalls  supplyStallDetector
+	stalls supplyStallDetector
 }
 
 // Open opens the blob directory and returns a Server. A failure is only logged, because keeping the peer running
 // matters more than its copy of the artifacts.
-func Open(p *feature.Peer, applications *applicationspeer.Manager, upgrades UpgradeDependencies) *Server {
+func Open(p *feature.Peer) *Server {
 	blobs, err := supply.OpenBlobStore(filepath.Join(p.Config.StateDir, "supply"), p.Config.SupplyLimit.Bytes())
 	if err != nil {
 		p.Log.Error("cannot use the supply directory", "err", err)
 	}
-	s := &Server{Peer: p, apps: applications}
+	s := &Server{Peer: p}
 	s.Supply = &supply.Replicator{Name: p.Identity.Name, Shelf: blobs, Records: p.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: time.Duration(p.Config.SupplyKeep),
 		ClusterID: p.Raft.ClusterID, Log: p.Log, Release: localRelease, NodeReleases: s.nodeReleases}
 	s.Supply.SigningKeys = intake.Server{Supply: s.Supply}.KeyFingerprints
-	s.Upgrades = s.newCoordinator(upgrades)
-	s.apt = &aptConfigurator{pki: p.PKI, peerName: p.Identity.Name, raft: p.Raft, upgrades: s.Upgrades, supply: s.Supply}
-	s.desired = &desiredStateProvider{supply: s.Supply, upgrades: s.Upgrades, apt: s.apt, raft: p.Raft}
 	return s
 }
 
@@ -64,8 +62,8 @@ func (s *Server) otherPeers() (peers []supply.Peer, voter bool) {
 	return peers, voter
 }
 
-// SupplyFeature replicates and serves the registry and the apt repository.
-func (s *Server) SupplyFeature() feature.Feature {
+// Feature replicates and serves the registry and the apt repository.
+func (s *Server) Feature() feature.Feature {
 	return feature.Feature{
 		Tasks:        []feature.Task{{Name: "supply", Run: s.Supply.Run, Scope: feature.NotInDrill}},
 		LeaderTasks:  []feature.LeaderTask{feature.ReadyAtOnce("supply", s.Supply.Collect)},
@@ -82,7 +80,7 @@ func (s *Server) SupplyFeature() feature.Feature {
 			stalled := make(chan []health.Warning, 1) // The requests are concurrent, so that a slow peer delays the status once.
 			go func() { stalled <- s.stalls.warnings(ctx, others, status.Peers) }()
 			warnings := append(health.FromMessages(health.RevokedKeyTrusted, "", s.RevocationWarnings(ctx, status.Peers)...), <-stalled...)
-			status.Supply.Notes = s.VersionNotes(status.Peers, status.Nodes)
+			status.Supply.Notes = s.Consumers.VersionNotes(status.Peers, status.Nodes)
 			status.Supply.Worries = append(status.Supply.Worries, health.Messages(warnings)...)
 			return warnings
 		},

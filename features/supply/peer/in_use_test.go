@@ -1,10 +1,6 @@
 package peer
 
 import (
-	"bytes"
-	"compress/gzip"
-	"context"
-	"errors"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -14,14 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 
-	"github.com/tripod-cluster/tripod/features/applications"
+	"github.com/tripod-cluster/tripod/features/supply"
 )
-
-func applicationsIn(kube *fake.Clientset) func(context.Context) (map[string]*applications.Record, error) {
-	return func(ctx context.Context) (map[string]*applications.Record, error) {
-		return applications.List(ctx, kube.CoreV1())
-	}
-}
 
 func TestArtifactsInUse_IncludesIdleWorkloads(t *testing.T) {
 	meta := metav1.ObjectMeta{Namespace: "ns", Name: "x"}
@@ -35,28 +25,13 @@ func TestArtifactsInUse_IncludesIdleWorkloads(t *testing.T) {
 		&batchv1.CronJob{ObjectMeta: meta, Spec: batchv1.CronJobSpec{JobTemplate: batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: template("yearly:1")}}}},
 		&v1.PodTemplate{ObjectMeta: meta, Template: template("pod-template:1")},
 	)
-	needs, err := artifactsUsedByWorkloads(t.Context(), kube, nil, applicationsIn(kube))
-	if err != nil {
+	needs := supply.Needs{}
+	if err := addWorkloadImages(t.Context(), kube, nil, needs); err != nil {
 		t.Fatal(err)
 	}
 	for _, image := range []string{"scaled-to-zero", "operand", "old-replicaset", "old-revision", "yearly", "pod-template"} {
 		if needs["shop.test/"+image+":1"] == "" {
 			t.Errorf("got %v, want shop.test/%s:1 among them", needs, image)
 		}
-	}
-}
-
-func TestArtifactsInUse_IncludesApplicationPackage(t *testing.T) {
-	var manifests bytes.Buffer
-	z := gzip.NewWriter(&manifests)
-	_, err := z.Write(applications.WithVersion([]byte("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}"), "1.0"))
-	if err := errors.Join(err, z.Close()); err != nil {
-		t.Fatal(err)
-	}
-	record := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "application-shop"}, Type: "tripod.dev/application",
-		Data: map[string][]byte{"record": []byte(`{"stamp":"a"}`), "manifests": manifests.Bytes()}}
-	needs, err := artifactsUsedByWorkloads(t.Context(), fake.NewClientset(), nil, applicationsIn(fake.NewClientset(record)))
-	if got, want := needs["shop_1.0"], "application shop"; got != want || err != nil {
-		t.Errorf("got %v and %v, want shop_1.0 to be needed by %s", needs, err, want)
 	}
 }
