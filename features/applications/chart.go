@@ -2,7 +2,6 @@ package applications
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -202,5 +201,5 @@ func readContent(compressed []byte) (content, error) {
 		return content{}, err
 	}
 	chart, err := decodeRenderedChart(objects)
-	return content{chart: chart, digest: fmt.Sprintf("%x", sha256.Sum256(text))}, err
+	return content{chart: chart, digest: digestOf(text)}, err
 }

@@ -38,6 +38,7 @@ type testCluster struct {
 	kube       *fake.Clientset
 	watcher    *ManifestWatcher
 	peers      map[string]string
+	history    ClusterHistory
 	changed    chan struct{}
 	stopLeader func() // ends the leader's term
 
@@ -62,7 +63,7 @@ func withTestCluster(t *testing.T, test func(c *testCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &testCluster{T: t, kube: fake.NewSimpleClientset(), peers: map[string]string{"1": "one"}, changed: make(chan struct{}, 1), objects: map[string]*unstructured.Unstructured{}}
-		c.watcher = c.newWatcher("1", t.TempDir())
+		c.history.ID, c.watcher = "cluster", c.newWatcher("1", t.TempDir())
 		lists := map[string]*metav1.APIResourceList{}
 		for resource, kind := range testKinds {
 			gv := kind.GroupVersion().String()
@@ -80,7 +81,10 @@ func withTestCluster(t *testing.T, test func(c *testCluster)) {
 }
 
 func (c *testCluster) newWatcher(id, dir string) *ManifestWatcher {
-	return &ManifestWatcher{Dir: dir, ID: id, API: c.kube.CoreV1(), Peers: func() map[string]string { return c.peers }, Log: slog.New(slog.DiscardHandler)}
+	return &ManifestWatcher{
+		Dir: dir, ID: id, API: c.kube.CoreV1(), Peers: func() map[string]string { return c.peers }, Log: slog.New(slog.DiscardHandler),
+		History: func(context.Context) (ClusterHistory, error) { return c.history, nil },
+	}
 }
 
 // onRecord gives records resource versions, and signals their changes.

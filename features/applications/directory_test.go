@@ -143,6 +143,7 @@ func (c *testCluster) snapshot() (restore func()) {
 	must(c.T, err)
 	return func() {
 		c.stopLeader()
+		c.history.IsRestored = true
 		now, err := secrets.List(c.Context(), metav1.ListOptions{})
 		must(c.T, err)
 		for _, s := range now.Items {

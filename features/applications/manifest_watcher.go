@@ -40,6 +40,8 @@ type ManifestWatcher struct {
 	Log       *slog.Logger
 	// Store has the records. If it is nil, they are Secrets that API reads.
 	Store RecordStore
+	// History is called in each sync. If it is nil, the cluster counts as never restored.
+	History func(context.Context) (ClusterHistory, error)
 
 	mu                     sync.Mutex
 	writes                 *writeTracker     // nil unless Run is running

@@ -98,8 +98,10 @@ type format2Fields struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// FileWarnings name the parts of the files that were ignored when the manifests were read.
 	FileWarnings []string `json:"fileWarnings,omitempty"`
-	// RepeatedStamp is a Stamp that the cluster had before it was restored to an earlier state. Its Jobs may have run.
+	// RepeatedStamp is a Stamp whose manifests the cluster may have had before it was restored to an earlier state. Its Jobs may have run.
 	RepeatedStamp string `json:"repeatedStamp,omitempty"`
+	// CatchUp decides, with the cluster's LostChanges, whether the next Stamp is a RepeatedStamp.
+	CatchUp catchUp `json:"catchUp,omitzero"`
 }
 
 // pruneHold is set by a peer that has not yet stored everything in its directory: an object that left one

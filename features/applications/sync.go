@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
@@ -17,6 +18,7 @@ type directorySync struct {
 
 	entries map[string]entry
 	records map[string]*Record
+	history ClusterHistory
 	ledger  ledger
 	peers   map[string]string
 	// fileWarnings names the ignored text in the files that this sync has read, by application.
@@ -38,7 +40,12 @@ func (s *directorySync) run(ctx context.Context) (err error) {
 	if s.records, err = ListFrom(ctx, s.recordStore()); err != nil {
 		return err
 	}
-	s.ledger, s.peers = readLedger(s.Dir, s.ID, s.records), s.Peers()
+	if s.History != nil {
+		if s.history, err = s.History(ctx); err != nil {
+			return err
+		}
+	}
+	s.ledger, s.peers = readLedger(s.Dir, s.ID, s.history.ID, s.records), s.Peers()
 	covered := func(name, _ string) bool { return s.covers(name) || name == s.Dir }
 	maps.DeleteFunc(s.errorsByApplication, covered)
 	maps.DeleteFunc(s.deferredRemovalReasons, covered)
@@ -51,7 +58,7 @@ func (s *directorySync) run(ctx context.Context) (err error) {
 	if err = s.storeChanges(ctx, changes); err == nil {
 		err = s.storeRemovals(ctx)
 	}
-	if err := s.ledger.write(s.Dir); err != nil {
+	if err := s.ledger.write(s.Dir, s.history.ID); err != nil {
 		s.errorsByApplication[s.Dir] = fmt.Sprintf("%v: removed files may go unnoticed until the user controld can write to the directory", err)
 	}
 	return err
@@ -143,9 +150,9 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 			r.Holders = map[string]string{}
 		}
 		if !s.isSuperseded(r, e) {
+			r.RepeatedStamp = s.repeatedStamp(r, e, changes[name])
 			r.setManifests(changes[name])
 			r.FileWarnings = s.fileWarnings[name]
-			r.RepeatedStamp = s.repeatedStamp(r, e)
 			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.fileMetadataHash, e.modTimeNanos, firstHold, "", ""
 		}
 		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.fileMetadataHash && s.peers[id] == "" })
@@ -171,12 +178,25 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 	return errors.Join(errs...)
 }
 
-// repeatedStamp returns the RepeatedStamp that a record gets when an entry is stored in it.
-func (s *directorySync) repeatedStamp(r *Record, e entry) string {
+// repeatedStamp returns the RepeatedStamp that a record gets when an entry with these compressed manifests is stored in it.
+func (s *directorySync) repeatedStamp(r *Record, e entry, manifests []byte) string {
 	if r.Stamp == e.fileMetadataHash { // The cluster has lost nothing. The ledger may have been copied from another peer.
 		return r.RepeatedStamp
 	}
-	if s.ledger[r.Name] == e.fileMetadataHash { // This peer has stored these files before, and the cluster has lost that.
+	if !s.history.IsRestored {
+		return ""
+	}
+	digest := digestOfCompressed(manifests)
+	isNew := digest != digestOfCompressed(r.compressedManifests)
+	if !isNew && strings.Contains(r.Problem, errCannotHoldPod.Error()) { // The operator has followed that error's advice.
+		return ""
+	}
+	mayHaveRun := s.history.Lost.noteChange(r, digest, isNew)
+	// This peer has stored these files before, and the cluster has lost that.
+	wasStored := s.ledger[r.Name] == e.fileMetadataHash
+	// The package is installed on another peer, or configured again, while a hook waits.
+	isStillHeld := !isNew && r.Stamp != "" && r.Stamp == r.RepeatedStamp && !r.isApplied()
+	if mayHaveRun || wasStored || isStillHeld {
 		return e.fileMetadataHash
 	}
 	return ""

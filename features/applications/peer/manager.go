@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
 	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/records"
 )
 
 // applicationsUser is the user name under which the audit log records changes made for applications.
@@ -36,8 +38,25 @@ func (m *Manager) Connect(_ context.Context, server feature.APIServer) error {
 	m.watcher.Store(&applications.ManifestWatcher{
 		Dir: m.Config.ApplicationsDir(), ID: m.Identity.ID, Store: m.recordStore(client), Jobs: client.BatchV1(),
 		Workloads: client, Log: m.Log, Peers: m.MemberNames,
+		History: func(ctx context.Context) (applications.ClusterHistory, error) {
+			return readHistory(ctx, client, m.Records, len(m.Raft.Replaced()) > 0)
+		},
 	})
 	return nil
+}
+
+// readHistory identifies the cluster by the UID of kube-system, because a restore changes the Raft cluster's ID.
+func readHistory(ctx context.Context, client kubernetes.Interface, store records.Store, hasPredecessor bool) (applications.ClusterHistory, error) {
+	system, err := client.CoreV1().Namespaces().Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{})
+	if err != nil {
+		return applications.ClusterHistory{}, fmt.Errorf("identify the cluster: %w: see `controld status`", err)
+	}
+	var lost applications.LostChanges
+	version, err := store.Get(applications.LostChangesKey, &lost)
+	if err != nil {
+		return applications.ClusterHistory{}, err
+	}
+	return applications.ClusterHistory{ID: string(system.UID), IsRestored: hasPredecessor || version.Revision != 0, Lost: lost}, nil
 }
 
 func (m *Manager) recordStore(client kubernetes.Interface) migratingRecords {

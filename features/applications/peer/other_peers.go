@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"time"
 
@@ -36,6 +37,13 @@ func (m *Manager) StatusOnAllPeers(ctx context.Context, skip func(peer string) b
 	others := slices.DeleteFunc(m.Raft.Members(), func(member raftfsm.Member) bool {
 		return member.ID == m.Raft.ID() || len(member.APIURLs) == 0 || skip(member.Name)
 	})
+	all, unanswered = addBrokenOnPeers(ctx, m.Hosts.Peers, others, all)
+	return all, unanswered, nil
+}
+
+func addBrokenOnPeers(
+	ctx context.Context, client *http.Client, others []raftfsm.Member, all []applications.Status,
+) (_ []applications.Status, unanswered map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, otherPeersTimeout)
 	defer cancel()
 	type answer struct {
@@ -44,7 +52,7 @@ func (m *Manager) StatusOnAllPeers(ctx context.Context, skip func(peer string) b
 	}
 	unanswered = map[string]error{}
 	for i, a := range health.Map(others, func(member raftfsm.Member) (a answer) {
-		a.broken, a.err = hostapi.Call(ctx, hostapi.Endpoint{Client: m.Hosts.Peers, URL: member.APIURLs[0]}, brokenRoute, hostapi.None{})
+		a.broken, a.err = hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: member.APIURLs[0]}, brokenRoute, hostapi.None{})
 		return a
 	}) {
 		if a.err != nil && !errors.Is(a.err, hostapi.ErrUnsupported) {
@@ -52,7 +60,7 @@ func (m *Manager) StatusOnAllPeers(ctx context.Context, skip func(peer string) b
 		}
 		all = applications.WithBroken(all, others[i].Name, a.broken)
 	}
-	return all, unanswered, nil
+	return all, unanswered
 }
 
 func (m *Manager) serveAllPeers(ctx context.Context) (applications.AllPeersStatus, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/restore/restorestate"
@@ -84,6 +85,10 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 		printf("warning: the Jobs of an application may run again, because its record cannot be read: %.500s\n", err)
 		complete = false
 	}
+	if err := restorestate.NoteLostApplicationChanges(ctx, s, replaced, keys.Keyring, time.Now().UTC()); err != nil {
+		printf("warning: an application that you install again may run its Jobs and hooks again: %.500s\n", err)
+		complete = false
+	}
 	if o.Amend != nil && !o.Amend(ctx, s, replaced, keys.Active.Path, o.Out) {
 		complete = false
 	}
@@ -102,8 +107,10 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 	tags, tagsErr := restorestate.ReadImageTags(s)
 	if replaced == nil {
 		printf("This host has no data that is newer than the snapshot. Afterwards, repeat any later revocation, replacement of a key,\n" +
-			"retirement of CAs and change of the fencing settings, and add later bundles again. An application that you install\n" +
-			"again runs its hooks and Jobs again. Services and network policies ignore each pod until its node reports its address.\n")
+			"retirement of CAs and change of the fencing settings, and add later bundles again. Services and network policies\n" +
+			"ignore each pod until its node reports its address.\n")
+		printf("The next version that you install of any application may have run after the snapshot, so its Jobs and hooks wait\n" +
+			"until you start or skip them. The installation and `controld applications` print the commands.\n")
 		printf("Passwords and keys that charts generated after the snapshot are lost. An application that is applied again may get\n" +
 			"other values than its volumes expect. Pods that are newer than the snapshot stop all at once.\n")
 		_, _, revertErr := tags.Restore(s, nil)

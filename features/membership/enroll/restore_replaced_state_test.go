@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,8 +11,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
+	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/internal/pki"
+	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -69,5 +74,27 @@ func TestRestore_UnhardenedSnapshotWithRetiredCAsKeepsRecoveryKey(t *testing.T) 
 	check(err)
 	if got.Format != 1 || len(got.Authorities) != 1 || got.Authorities[0].ID() != next.ID() {
 		t.Errorf("got format %d and CA generation %d, want format 1 and only generation %d", got.Format, got.Authorities[0].Number, next.Number)
+	}
+}
+
+func TestRestore_NewHostNotesThatAnyApplicationMayHaveChanged(t *testing.T) {
+	s, _, recoveryKey := newStoreWithSealedDocument(t)
+	o := RestoreOptions{Config: peer.Default(), RecoveryKey: recoveryKey}
+	o.Config.StateDir, o.Config.Name = t.TempDir(), "here"
+	out, err := restoreInMemory(t, o, s, nil)
+	must(t, err)
+	var lost applications.LostChanges
+	_, err = records.Store{Local: s}.Get(applications.LostChangesKey, &lost)
+	if err != nil || lost.UnknownAt.IsZero() || !strings.Contains(out, "until you start or skip them") {
+		t.Errorf("got %+v, %v and the output %q, want every application's next version held", lost, err, out)
+	}
+}
+
+func TestAnnounce_NamesTheBackupSetInsteadOfItsTemporaryFile(t *testing.T) {
+	o := RestoreOptions{Path: "/var/lib/controld/.restore-1/backup-set-20270105-130654", BackupSet: &sitebackup.Set{ID: "20270105-130654"}}
+	var out strings.Builder
+	o.announce(etcddb.Info{Keys: 1}, 1, restoreTarget{isNewHost: true}, false, func(format string, a ...any) { fmt.Fprintf(&out, format, a...) })
+	if got := out.String(); !strings.HasPrefix(got, "backup set 20270105-130654 holds") {
+		t.Errorf("got %q, want it to begin with the backup set", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -52,6 +53,7 @@ var keyRules = []keyRule{
 	{seal.Key, fromSnapshot, ""},                      // Package enroll puts the current CAs and keys into it.
 	{applicationPrefix, fromSnapshot, ""},             // keepFinishedHooks amends the records.
 	{"/tripod/application-storage", fromSnapshot, ""}, // It says where the snapshot has those records.
+	{applications.LostChangesKey, fromSnapshot, ""},   // NoteLostApplicationChanges writes it.
 	{security.Key, fromSnapshot, ""},                  // This is the only way to undo hardening. The preview shows it.
 	{"/tripod/kubernetes/", fromSnapshot, ""},         // The objects belong to that version, which the peers then emulate.
 	{"/tripod/backup/state", fromSnapshot, ""},        // The leader reads the destination again.
