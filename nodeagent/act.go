@@ -40,7 +40,7 @@ func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
 	case pods.CreateSandbox:
 		w.createSandbox(ctx, in.Pod, a)
 	case pods.PullImage:
-		w.pullImage(ctx, in.Pod, a)
+		w.pullImage(ctx, in.Pod, a, tagWait(in, a.Container))
 	case pods.StartContainer:
 		w.startContainer(ctx, in, a)
 	case pods.LimitPod:
@@ -214,21 +214,25 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 
 // pullImage sees, aside, that a container's image and those it mounts as volumes
 // are there.
-func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action) {
+func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action, wait time.Duration) {
 	c := containerOf(pod, a.Container)
 	w.lock(func() { w.known.Pulling[a.Container] = true })
 	w.aside(func() {
+		workerCtx := ctx
 		ctx, cancel := w.whilePodLives(ctx)
 		defer cancel()
 		var image string
-		var got *runtimeapi.Image
+		var got images.Outcome
 		var err error
 		secrets := w.deps.images.pullSecrets(ctx, pod)
 		sandbox := func() *runtimeapi.PodSandboxConfig { return w.sandboxConfig(pod, 0) }
 		for _, im := range append(w.deps.parts.MissingImages(pod, c), v1.ImageVolumeSource{Reference: c.Image, PullPolicy: c.ImagePullPolicy}) {
 			image = im.Reference
-			if got, err = w.deps.images.ensure(ctx, pod, c.Name, im, secrets, sandbox); err != nil {
+			if got, err = w.deps.images.ensure(ctx, pod, c.Name, im, secrets, sandbox, wait); err != nil {
 				break
+			}
+			if got.IsCheckDue {
+				w.checkTagLater(workerCtx, pod, containerImage{container: c.Name, image: image}, got)
 			}
 		}
 		w.mu.Lock()
@@ -240,7 +244,7 @@ func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action) {
 			w.holdImage(pod, c.Name, image, err)
 		default:
 			w.known.ImageReady[a.Container] = true
-			w.images[a.Container] = got
+			w.images[a.Container] = got.Image
 			if h := w.known.Holds[a.Container]; imageReason(h.Reason) {
 				delete(w.known.Holds, a.Container)
 				delete(w.failures, pods.PullImage)

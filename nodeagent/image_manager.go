@@ -49,12 +49,14 @@ type imageManager struct {
 const importWaitBeforePull = time.Minute
 
 // ensure makes an image available according to its pull policy, and waits for a running import that may provide it.
-// sandbox returns the sandbox configuration for a pull.
-func (m *imageManager) ensure(ctx context.Context, pod *v1.Pod, container string, im v1.ImageVolumeSource, secrets images.Secrets, sandbox func() *runtimeapi.PodSandboxConfig) (*runtimeapi.Image, error) {
+// sandbox returns the sandbox configuration for a pull. wait is the result of tagWait.
+func (m *imageManager) ensure(
+	ctx context.Context, pod *v1.Pod, container string, im v1.ImageVolumeSource, secrets images.Secrets,
+	sandbox func() *runtimeapi.PodSandboxConfig, wait time.Duration,
+) (images.Outcome, error) {
+	use := containerImage{container: container, image: im.Reference}
 	ensure := func() (images.Outcome, error) {
-		return m.puller.Ensure(ctx, im.Reference, im.PullPolicy, secrets, sandbox(), func() {
-			m.events.container(pod, container, v1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", im.Reference))
-		})
+		return m.puller.Ensure(ctx, im.Reference, im.PullPolicy, secrets, sandbox(), m.pullingEvent(pod, use))
 	}
 	importable := images.Policy(im.Reference, im.PullPolicy) != v1.PullAlways
 	if importable {
@@ -68,19 +70,27 @@ func (m *imageManager) ensure(ctx context.Context, pod *v1.Pod, container string
 		out, err = ensure()
 	}
 	if err != nil {
-		return nil, err
+		return images.Outcome{}, err
 	}
-	if out.RestoreError != nil {
-		m.events.container(pod, container, v1.EventTypeWarning, "FailedToPullRestoredImage", fmt.Sprintf(
-			"Using this node's content of image %q, because the content that the cluster was restored with cannot be pulled: %v",
-			im.Reference, out.RestoreError))
+	if out.IsCheckDue && wait > 0 {
+		out = m.awaitTagCheck(ctx, wait, im.Reference, out, func(cached images.Outcome) images.Outcome {
+			return m.puller.PullRestored(ctx, im.Reference, cached, secrets, sandbox(), m.pullingEvent(pod, use))
+		})
 	}
+	m.reportRestoreError(pod, use, out)
 	msg := fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", im.Reference)
 	if !out.Present {
 		msg = fmt.Sprintf("Successfully pulled image %q in %s. Image size: %d bytes.", im.Reference, time.Since(began).Round(time.Millisecond), out.Image.GetSize())
 	}
 	m.events.container(pod, container, v1.EventTypeNormal, "Pulled", msg)
-	return out.Image, nil
+	return out, nil
+}
+
+// pullingEvent returns a function that records the beginning of a pull.
+func (m *imageManager) pullingEvent(pod *v1.Pod, use containerImage) func() {
+	return func() {
+		m.events.container(pod, use.container, v1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", use.image))
+	}
 }
 
 // pullSecrets collects the registry credentials of a pod. Secrets that are temporarily unavailable are listed by name.

@@ -52,6 +52,7 @@ type worker struct {
 	stopped atomic.Bool
 
 	userNamespaceCounted atomic.Bool // see countUserNamespaceFailure
+	dueTagChecks         sync.Map    // has a containerImage for each run of checkTagLater
 
 	// For run's goroutine alone.
 	waitsFor     []*worker   // see waitsForDisplacedPods

@@ -88,7 +88,11 @@ type podVolumes interface {
 // podImages is the subset of imageManager that a worker uses.
 type podImages interface {
 	pullSecrets(context.Context, *v1.Pod) images.Secrets
-	ensure(context.Context, *v1.Pod, string, v1.ImageVolumeSource, images.Secrets, func() *runtimeapi.PodSandboxConfig) (*runtimeapi.Image, error)
+	ensure(
+		ctx context.Context, pod *v1.Pod, container string, im v1.ImageVolumeSource, secrets images.Secrets,
+		sandbox func() *runtimeapi.PodSandboxConfig, wait time.Duration,
+	) (images.Outcome, error)
+	completeTagCheck(ctx context.Context, pod *v1.Pod, use containerImage, cached images.Outcome, sandbox func() *runtimeapi.PodSandboxConfig)
 }
 
 // podEnvironment is the subset of envResolver that a worker uses.

@@ -53,6 +53,8 @@ type Outcome struct {
 	Present bool // it was there and was not pulled
 	// RestoreError is set if Image is newer than a restore of the cluster, and the restored content could not be pulled.
 	RestoreError error
+	// IsCheckDue is set if no peer has said whether Image is newer than a restore. See Puller.AwaitTagCheck.
+	IsCheckDue bool
 }
 
 // Puller sees that images are there for the pods that may use them.

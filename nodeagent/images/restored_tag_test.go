@@ -49,8 +49,8 @@ func TestEnsure_UsesTheContentThatARestoreGaveATag(t *testing.T) {
 			s := &taggedStore{store: &store{}, cached: newer, inRegistry: c.inRegistry}
 			p := s.puller(t)
 			p.Images, p.Imported = s, func(string) bool { return c.imported }
-			p.RestoredDigest = func(_ context.Context, tag string) string {
-				return map[string]string{"docker.io/library/shop:1": c.restored}[tag]
+			p.RestoredDigest = func(_ context.Context, tag string) (string, error) {
+				return map[string]string{"docker.io/library/shop:1": c.restored}[tag], nil
 			}
 			for range 2 {
 				got, err := p.Ensure(t.Context(), "shop:1", c.policy, Secrets{}, nil, nil)

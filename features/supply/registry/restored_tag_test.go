@@ -28,8 +28,8 @@ func TestManifest_NamesRestoredContentUntilTheTagMoves(t *testing.T) {
 	}
 	want := func(when, digest string) {
 		t.Helper()
-		if got := relay.RestoredDigest(t.Context(), http.DefaultClient, url, tag); got != digest {
-			t.Errorf("%s: got the restored digest %q, want %q", when, got, digest)
+		if got, err := relay.RestoredDigest(t.Context(), http.DefaultClient, url, tag); err != nil || got != digest {
+			t.Errorf("%s: got the restored digest %q, %v, want %q", when, got, err, digest)
 		}
 	}
 	push(newer)

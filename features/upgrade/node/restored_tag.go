@@ -3,26 +3,20 @@ package node
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/tripod-cluster/tripod/features/supply/relay"
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 
-// restoredTagTimeout is the longest that an outage of the control plane delays the start of a container.
-const restoredTagTimeout = 2 * time.Second
-
 // RestoredDigests returns the function that asks a peer whether a restore has set the content of a tag. The node feed
 // cannot tell that, because the restored pods may reach the node before the feed's settings.
 func (m *Manager) RestoredDigests(peer http.RoundTripper) images.RestoredDigestFunc {
 	client := &http.Client{Transport: peer}
-	return func(ctx context.Context, tag string) string {
+	return func(ctx context.Context, tag string) (string, error) {
 		if m.supply.isKnownToLackImages() {
-			return ""
+			return "", nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, restoredTagTimeout)
-		defer cancel()
 		return relay.RestoredDigest(ctx, client, "https://"+peers.ServerName, tag)
 	}
 }
