@@ -28,7 +28,11 @@ const cleanupTimeout = time.Minute
 // metadataBackoff lasts five seconds. Controllers update a new workload often, and each update is a conflict.
 var metadataBackoff = wait.Backoff{Steps: 10, Duration: 10 * time.Millisecond, Factor: 2}
 
-var errChangedMeanwhile = errors.New("another client changed it during the restore")
+var (
+	errChangedMeanwhile   = errors.New("another client changed it during the restore")
+	errNoWorkloadRestored = errors.New("no workload was restored, because objects that workloads depend on failed: " +
+		"fix the cause or use --exclude, and run the command again")
+)
 
 // Apply executes a plan and records the result in each step. It calls progress when a step has ended, or begins to wait.
 func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Step, retrying bool)) (err error) {
@@ -40,6 +44,9 @@ func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Ste
 		}
 	}()
 	if err := c.beginExemptions(ctx, plan); err != nil {
+		return err
+	}
+	if err := c.beginLimitsHold(ctx, plan); err != nil {
 		return err
 	}
 	if err := c.applyPhases(ctx, plan, progress); err != nil { // A failed object may be an owner, so the next run restores the metadata.
@@ -78,7 +85,7 @@ func (c *Cluster) applyPhases(ctx context.Context, plan *Plan, progress Progress
 		postponed = append(postponed, left...)
 		failures := len(slices.DeleteFunc(slices.Clone(steps), func(s *Step) bool { return s.Done })) - len(left)
 		if failures > 0 && (current <= phaseData || current == phasePolicies) {
-			return errors.New("no workload was restored, because objects that workloads depend on failed: fix the cause or use --exclude, and run the command again")
+			return errors.Join(errNoWorkloadRestored, c.endUnusedLimitsHold(ctx, plan))
 		}
 		failed += failures
 		if err := c.completePhase(ctx, plan, current, progress); err != nil {
@@ -100,7 +107,10 @@ func (c *Cluster) completePhase(ctx context.Context, plan *Plan, current phase, 
 		}
 		return c.awaitRootCA(ctx, plan)
 	case phaseLimits:
-		return c.awaitQuotas(ctx, plan)
+		if err := c.awaitQuotas(ctx, plan); err != nil {
+			return err
+		}
+		return c.endLimitsHold(ctx, plan)
 	case phasePods:
 		return c.awaitQuotaUsage(ctx, plan)
 	case phaseWebhooks:
@@ -173,8 +183,9 @@ func isTemporary(err error) bool {
 	var transport *url.Error
 	// The status of a ResourceQuota lags behind its limits, and behind deletions.
 	isQuotaError := apierrors.IsForbidden(err) && (quotaRejection.MatchString(err.Error()) || strings.Contains(err.Error(), "insufficient quota"))
-	// Admission reads the labels of a Namespace from a cache, which lags behind the start of an import.
-	isHoldError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), holdPolicyName)
+	// Admission reads the labels of a Namespace from a cache, which lags behind the start of an import. It also
+	// caches policies.
+	isHoldError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), holdPolicyName) || isLimitsHoldError(err)
 	isParameterError := err != nil && unreadParameter.MatchString(err.Error())
 	// A Service is reported as invalid if the creation of its IPAddress fails.
 	isAllocatorError := apierrors.IsInvalid(err) && strings.Contains(err.Error(), "failed to allocate IP") && !rejectedClusterIP.MatchString(err.Error())

@@ -49,6 +49,9 @@ func (c *Cluster) Preflight(ctx context.Context, plan *Plan) error {
 	plan.isChecked = true
 	if s := plan.step(Ref{kindNamespace, plan.Namespace}); s != nil && s.writes() {
 		s.note("admission checks the other objects after this step, and the restore stops there if it finds a new rejection")
+		if plan.needsLimitsHold() {
+			s.note("nobody can create objects in it until its limits are restored")
+		}
 	}
 	exists := plan.planner.live.objects[Ref{kindNamespace, plan.Namespace}] != nil
 	return c.dryRun(ctx, plan, func(s *Step) bool { return s.Action == Create && (exists || s.Kind == kindNamespace) })

@@ -3,7 +3,10 @@ package restore
 import (
 	"context"
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,18 +31,44 @@ const (
 	exemptionRenewal  = ExemptionLifetime / 4
 )
 
-// exemptionExpression is false if a controller, a node or a cluster administrator writes the namespace's objects, and for
-// its Services' IPAddresses and its PVCs' PersistentVolumes. The comment changes with each renewal.
+// exemptionExpression is false if a node or a cluster administrator writes the namespace's objects, if a controller does
+// and the third argument holds, and for its Services' IPAddresses and its PVCs' PersistentVolumes. The comment changes with
+// each renewal.
 const exemptionExpression = `!(has(request.namespace) && request.namespace == %[1]q && (` +
-	`request.userInfo.groups.exists(g, g in ["` + controllerauth.Group + `", "system:nodes"]) || ` +
+	`"` + controllerauth.Group + `" in request.userInfo.groups ? %[3]s : "system:nodes" in request.userInfo.groups || ` +
 	`authorizer.group("*").resource("*").check("*").allowed())) && !(object != null && (` +
 	`request.resource.resource == "ipaddresses" && object.?spec.?parentRef.?namespace.orValue("") == %[1]q || ` +
 	`request.resource.resource == "persistentvolumes" && object.?spec.?claimRef.?namespace.orValue("") == %[1]q)) // renewed at %[2]s`
 
+// controllerExemption returns the CEL condition under which a controller's write skips a webhook. Of the objects that
+// controllers create for workloads, only those of the webhook's own servers do. selector is that of its Service.
+func controllerExemption(selector map[string]any, servers []Ref) string {
+	hasLabels := func(metadata string) string {
+		terms := []string{"true"}
+		for _, key := range slices.Sorted(maps.Keys(selector)) {
+			terms = append(terms, fmt.Sprintf(`%s.?labels[?%q].orValue("") == %q`, metadata, key, selector[key]))
+		}
+		return strings.Join(terms, " && ")
+	}
+	// The owner of an ephemeral volume's PVC is a pod, which was admitted or exempt.
+	isServersClaim := `object.metadata.?ownerReferences.orValue([]).exists(o, o.kind == "Pod")`
+	for _, server := range servers {
+		if server.Kind == kindStatefulSet {
+			isServersClaim += fmt.Sprintf(` || request.name.matches(%q)`, "-"+regexp.QuoteMeta(server.Name)+"-[0-9]+$")
+		}
+	}
+	return fmt.Sprintf(`(request.operation != "CREATE" || request.?subResource.orValue("") != "" || (`+
+		`request.resource.resource == "pods" ? %s : request.resource.resource in ["replicasets", "jobs"] ? %s : `+
+		`request.resource.resource != "persistentvolumeclaims" || %s))`,
+		hasLabels("object.metadata"), hasLabels("object.spec.template.?metadata"), isServersClaim)
+}
+
 // A webhookExemption covers the webhooks of one configuration that would keep their own pods from being restored.
 type webhookExemption struct {
-	step               *Step
-	webhooks, services []string
+	step     *Step
+	services []string
+	// webhooks has the controllerExemption of each webhook, by its name.
+	webhooks map[string]string
 	// stopRenewal is nil unless the match condition may exist.
 	stopRenewal func()
 }
@@ -79,7 +108,7 @@ func (c *Cluster) planWebhooks(ctx context.Context, plan *Plan) error {
 }
 
 func (c *Cluster) planExemption(ctx context.Context, plan *Plan, configuration *object) error {
-	exemption := &webhookExemption{step: &Step{Ref: refOf(configuration), Action: Keep, live: configuration}}
+	exemption := &webhookExemption{step: &Step{Ref: refOf(configuration), Action: Keep, live: configuration}, webhooks: map[string]string{}}
 	for _, fields := range items(configuration, "webhooks") {
 		webhook := &object{Object: fields}
 		if text(webhook, "clientConfig", "service", "namespace") != plan.Namespace {
@@ -97,8 +126,11 @@ func (c *Cluster) planExemption(ctx context.Context, plan *Plan, configuration *
 		if isReady {
 			continue
 		}
-		exemption.webhooks, exemption.services = append(exemption.webhooks, text(webhook, "name")), append(exemption.services, service)
-		exemption.step.note("its webhook %s is down, and skips the writes of the restore and the controllers in this namespace until its pods have been restored", text(webhook, "name"))
+		selector := section(plan.planner.result(Ref{kindService, service}), "spec", "selector")
+		exemption.webhooks[text(webhook, "name")] = controllerExemption(selector, servers)
+		exemption.services = append(exemption.services, service)
+		exemption.step.note("its webhook %s is down, and skips the writes of the restore and its own pods until one of them is ready",
+			text(webhook, "name"))
 		for _, ref := range servers {
 			if s := plan.planner.steps[ref]; s != nil && s.phase() == phaseWorkloads {
 				s.movedTo = new(phaseWebhooks)
@@ -154,13 +186,12 @@ func (c *Cluster) hasReadyEndpoint(ctx context.Context, namespace, service strin
 }
 
 // exemptFrom makes exactly the named webhooks, of those in the namespace, skip the requests for that namespace.
-func (c *Cluster) exemptFrom(ctx context.Context, namespace string, configuration *object, names []string) error {
+func (c *Cluster) exemptFrom(ctx context.Context, namespace string, configuration *object, webhooks map[string]string) error {
 	client, err := c.resource(configuration.GroupVersionKind(), "")
 	if err != nil {
 		return err
 	}
-	expression := fmt.Sprintf(exemptionExpression, namespace, time.Now().UTC().Format(time.RFC3339))
-	exemption := map[string]any{"name": ExemptionName, "expression": expression}
+	now := time.Now().UTC().Format(time.RFC3339)
 	return retry.OnError(metadataBackoff, isTemporary, func() error {
 		live, err := client.Get(ctx, configuration.GetName(), metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
@@ -178,8 +209,9 @@ func (c *Cluster) exemptFrom(ctx context.Context, namespace string, configuratio
 			for _, condition := range slices.DeleteFunc(items(webhook, "matchConditions"), isExemption) {
 				conditions = append(conditions, condition)
 			}
-			if slices.Contains(names, text(webhook, "name")) {
-				conditions = append(conditions, exemption)
+			if forControllers, isExempt := webhooks[text(webhook, "name")]; isExempt {
+				expression := fmt.Sprintf(exemptionExpression, namespace, now, forControllers)
+				conditions = append(conditions, map[string]any{"name": ExemptionName, "expression": expression})
 			}
 			fields["matchConditions"] = conditions
 		}
@@ -216,8 +248,8 @@ func (c *Cluster) renewExemption(ctx context.Context, namespace string, e *webho
 	}
 }
 
-// awaitWebhooks ends each exemption once its webhooks serve. If they do not, they may need the other workloads, which
-// are therefore restored without them.
+// awaitWebhooks ends each exemption once its webhooks serve. If they do not, the other workloads are restored without
+// them, but their pods wait.
 func (c *Cluster) awaitWebhooks(ctx context.Context, plan *Plan) error {
 	waitCtx, cancel := context.WithTimeout(ctx, c.RetryFor)
 	defer cancel()
@@ -230,7 +262,8 @@ func (c *Cluster) awaitWebhooks(ctx context.Context, plan *Plan) error {
 			}) != nil
 		}
 		if i := slices.IndexFunc(e.services, isDown); i >= 0 {
-			e.step.warn("Service %s has no ready pod yet, so the webhook has not seen the restored workloads: restart them when it runs", e.services[i])
+			e.step.warn("Service %s has no ready pod yet, so the webhook has not seen the restored workloads, and blocks the pods that it "+
+				"checks: if it needs one of them, set its failurePolicy to Ignore until it runs", e.services[i])
 			continue
 		}
 		if err := c.endExemption(ctx, plan, e); err != nil {

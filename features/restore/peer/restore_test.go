@@ -160,6 +160,28 @@ func TestRestore_LoosensNoLimitAtAnyStep(t *testing.T) {
 	}
 }
 
+func TestRestore_NamespaceStaysEmptyUntilItHasItsQuota(t *testing.T) {
+	c := sharedCluster(t)
+	name, snapshot, _ := c.savedNamespace(t, `{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {secrets: "1"}}}`)
+	createSecret := func(secret string) error {
+		return c.create(t, parse(t, name, "{apiVersion: v1, kind: Secret, metadata: {name: "+secret+"}}"))
+	}
+	c.interruptAfter(t, snapshot, "Namespace")
+	if err := createSecret("early"); err == nil || !strings.Contains(err.Error(), "has not yet written the limits") {
+		t.Fatalf("got %v, want the Secret refused until the restore is complete", err)
+	}
+	c.restore(t, snapshot)
+	must(t, createSecret("first"))
+	if err := createSecret("second"); err == nil || !strings.Contains(err.Error(), "exceeded quota") {
+		t.Errorf("got %v, want the Secret refused by the quota", err)
+	}
+	for _, kind := range []string{"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"} {
+		if got := c.get(t, "", ref{Kind: kind + ".admissionregistration.k8s.io", Name: "tripod-restore-hold-" + name}); got != nil {
+			t.Errorf("got %v, want it deleted", got)
+		}
+	}
+}
+
 func TestRestore_QuotaCountsTheOldPodsBeforeWorkloadsStart(t *testing.T) {
 	c := sharedCluster(t)
 	name, snapshot, _ := c.savedNamespace(t,

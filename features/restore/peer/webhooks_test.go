@@ -56,9 +56,14 @@ func TestRestore_PassesTheNamespacesOwnWebhook(t *testing.T) {
 			return
 		}
 		order = append(order, step.Name)
-		await(t, "the Deployment has pods", func() error {
-			if got := len(c.read(t, name).ofKind("Pod")); got < 3*len(order) {
-				return fmt.Errorf("got %d pods", got)
+		await(t, "the webhook has its pods, and blocks those of the other Deployment", func() error {
+			got := c.read(t, name)
+			if pods := len(got.ofKind("Pod")); pods != 3 {
+				return fmt.Errorf("got %d pods", pods)
+			}
+			conditions := fmt.Sprint(field(got[step.Ref], "status", "conditions"))
+			if step.Name == "a" && !strings.Contains(conditions, "failed calling webhook") {
+				return fmt.Errorf("got the conditions %s", conditions)
 			}
 			return nil
 		})
@@ -106,5 +111,40 @@ func TestRestore_ExemptionExpiresWhenTheRestoreIsGone(t *testing.T) {
 	c.awaitBlocked(t, name, laterConfigMap)
 	if got := field(c.get(t, "", refOf(configuration)), "webhooks"); !reflect.DeepEqual(got, field(configuration, "webhooks")) {
 		t.Errorf("got the webhooks %v, want them as they were", got)
+	}
+}
+
+func TestRestore_ExemptWebhookStillChecksThePodsOfOtherWorkloads(t *testing.T) {
+	c := sharedCluster(t)
+	statefulSet := func(name string) string {
+		return fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %s}, spec: {selector: {matchLabels: {app: %[1]s}},
+			template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: c, image: web}]}}, volumeClaimTemplates: [{
+			metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]}}`, name)
+	}
+	name, snapshot, _ := c.savedWithWebhook(t)
+	api, plan, err := c.plan(t, snapshot, restore.Options{})
+	must(t, err)
+	api.RetryFor = 10 * time.Second
+	must(t, api.Apply(t.Context(), plan, func(step *restore.Step, _ bool) {
+		if step.Ref != (ref{Kind: "Deployment.apps", Name: "b"}) || !step.Done {
+			return
+		}
+		must(t, c.create(t, parse(t, name, statefulSet("db"))))
+		must(t, c.create(t, parse(t, name, `{apiVersion: v1, kind: ReplicationController, metadata: {name: web}, spec: {
+			template: {metadata: {labels: {app: web}}, spec: {containers: [{name: c, image: web}]}}}}`)))
+		await(t, "the webhook has blocked the controllers", func() error {
+			events, err := c.resource(t, "Event", name).List(t.Context(), metav1.ListOptions{FieldSelector: "reason=FailedCreate"})
+			if err != nil {
+				return err
+			}
+			if text := fmt.Sprint(events.Items); !strings.Contains(text, "data-db-0") || !strings.Contains(text, "ReplicationController") {
+				return fmt.Errorf("got the events %s", text)
+			}
+			return nil
+		})
+	}))
+	got := c.read(t, name)
+	if pods, claims := len(got.ofKind("Pod")), len(got.ofKind("PersistentVolumeClaim")); pods > 3 || claims > 0 {
+		t.Errorf("got %d pods and %d PVCs, want only the webhook's 3 pods", pods, claims)
 	}
 }
