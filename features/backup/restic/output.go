@@ -75,6 +75,10 @@ var damageText = regexp.MustCompile(`repository contains errors|ciphertext verif
 	`config or key \w+ is damaged|config file has zero size|not found in (repository|index)|[Uu]nknown blob|` +
 	`<(data|index|snapshot)/\w+> does not exist|unexpected HTTP response \(416\)|index is not complete|packs from index missing`)
 
+// adviceText matches restic's advice, which does not apply. The next backup starts a new repository instead of repairing
+// one, and restic's developers cannot help with a destination's damage.
+var adviceText = regexp.MustCompile(` repair|Please open an issue|Please report this error|^https://github\.com/restic/`)
+
 // errorLog keeps the first and the last of restic's error messages.
 type errorLog struct {
 	lines  []string
@@ -112,8 +116,7 @@ func (l *errorLog) add(line []byte) {
 	case strings.HasSuffix(text, syscall.ENAMETOOLONG.Error()):
 		l.abortRestore(fmt.Errorf("%w: %s", errPathTooLong, text))
 	}
-	// restic's advice to repair does not apply, because the next backup starts a new repository.
-	if text != "" && !slices.Contains(l.lines, text) && !strings.Contains(text, " repair") {
+	if text != "" && !slices.Contains(l.lines, text) && !adviceText.MatchString(text) {
 		l.lines = append(l.lines[:min(len(l.lines), maxErrorLines-1)], text)
 	}
 }

@@ -240,7 +240,11 @@ func TestCheck_TellsDamageFromOtherFailures(t *testing.T) {
 	for name, size := range map[string]int64{"overwritten": pack.Bytes, "truncated": pack.Bytes / 2, "missing": 0} {
 		t.Run(name, func(t *testing.T) {
 			f.damage(t, pack, size)
-			wantError(t, f.Check(ctx), restic.ErrDamaged)
+			err := f.Check(ctx)
+			wantError(t, err, restic.ErrDamaged)
+			if text := fmt.Sprint(err); strings.Contains(text, "https://") || strings.Contains(text, "issue") {
+				t.Errorf("got %q, want none of restic's advice", text)
+			}
 			wantError(t, f.RestoreDir(ctx, data.Snapshot, "/", t.TempDir()), restic.ErrDamaged)
 			wantError(t, f.Dump(ctx, data.Snapshot, "file", io.Discard), restic.ErrDamaged)
 		})

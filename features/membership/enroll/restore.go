@@ -211,6 +211,14 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	return nil
 }
 
+// subject names the snapshot for the operator. That of a backup set is in a temporary file.
+func (o *RestoreOptions) subject() string {
+	if o.BackupSet != nil {
+		return "backup set " + o.BackupSet.ID
+	}
+	return o.Path
+}
+
 // read loads and checks the snapshot.
 func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
 	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck})
@@ -218,17 +226,17 @@ func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
 		return s, info, err
 	}
 	if info.Keys == 0 {
-		return s, info, fmt.Errorf("%s: %w", o.Path, etcddb.ErrEmpty)
+		return s, info, fmt.Errorf("%s: %w", o.subject(), etcddb.ErrEmpty)
 	}
 	if err := o.checkVersion(records.Store{Local: s}); err != nil {
-		return s, info, fmt.Errorf("cannot restore %s: %w", o.Path, err)
+		return s, info, fmt.Errorf("cannot restore %s: %w", o.subject(), err)
 	}
 	return s, info, nil
 }
 
 // announce says what is in the snapshot, and what a restore does with it.
 func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restoreTarget, led bool, say func(string, ...any)) {
-	say("%s holds %d keys at revision %d", o.Path, info.Keys, info.Revision)
+	say("%s holds %d keys at revision %d", o.subject(), info.Keys, info.Revision)
 	if !info.Origin.Taken.IsZero() {
 		say(", taken at %s", info.Origin.Taken.UTC().Format("2006-01-02 15:04:05Z"))
 	}
