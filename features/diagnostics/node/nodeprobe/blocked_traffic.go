@@ -85,20 +85,25 @@ func (p *Prober) readFirewall(ctx context.Context) firewallState {
 }
 
 // suspectsSince describes the rules that have dropped packets since an earlier state, and those that have no counter.
-func (s firewallState) suspectsSince(before firewallState) (rules []string) {
+func (s firewallState) suspectsSince(before firewallState) (counted, uncounted []string) {
 	for _, rule := range slices.Sorted(maps.Keys(s.legacy)) {
 		if s.legacy[rule] > before.legacy[rule] {
-			rules = append(rules, rule)
+			counted = append(counted, rule)
 		}
 	}
 	for _, rule := range suspectedRules(before.nftables, s.nftables) {
+		name := fmt.Sprintf("the nftables rule %s handle %d", rule.Chain, rule.Handle)
 		if rule.Handle == 0 {
-			rules = append(rules, "the drop policy of the nftables chain "+rule.Chain)
+			name = "the drop policy of the nftables chain " + rule.Chain
+		}
+		if rule.Packets > 0 {
+			counted = append(counted, name)
 		} else {
-			rules = append(rules, fmt.Sprintf("the nftables rule %s handle %d", rule.Chain, rule.Handle))
+			uncounted = append(uncounted, name)
 		}
 	}
-	return rules[:min(len(rules), maxSuspectedRules)]
+	counted = counted[:min(len(counted), maxSuspectedRules)]
+	return counted, uncounted[:min(len(uncounted), maxSuspectedRules-len(counted))]
 }
 
 // findBlockedTraffic runs the probes through dial, which connects like a pod.
@@ -121,13 +126,22 @@ func (p *Prober) findBlockedTraffic(ctx context.Context, dial dialFunc, targets 
 	if len(failures) == 0 {
 		return nil
 	}
-	suspects := p.readFirewall(ctx).suspectsSince(before)
-	if len(suspects) == 0 {
+	counted, uncounted := p.readFirewall(ctx).suspectsSince(before)
+	var evidence []string
+	if len(counted) > 0 {
+		evidence = append(evidence, "packets were dropped meanwhile by "+strings.Join(counted, " and "))
+	}
+	if len(uncounted) > 0 {
+		evidence = append(evidence, "packets may have been dropped, without being counted, by "+strings.Join(uncounted, " or "))
+	}
+	if len(evidence) == 0 {
 		return nil
 	}
+	// A counter also counts other traffic, and a probe that another host drops looks the same.
 	return []health.Warning{health.Newf(health.HostNetworkConflict, p.cfg.Node,
-		"%s: the likely cause is %s: accept that traffic before it, also in the firewall's configuration",
-		strings.Join(failures, "; "), strings.Join(suspects, ", or "))}
+		"%s; on this host, %s: if such a rule covers that traffic, accept the traffic before it, also in the firewall's configuration; "+
+			"otherwise check the firewall of the host that was probed, and run `controld doctor`, which tests the traffic between pods",
+		strings.Join(failures, "; "), strings.Join(evidence, ", and "))}
 }
 
 // clusterDNSFailure ignores the content of an answer, for which no firewall is to blame.
@@ -177,7 +191,8 @@ func podNetworkFailure(ctx context.Context, dial dialFunc, own netip.Prefix, nod
 	if running < 0 {
 		return ""
 	}
-	return fmt.Sprintf("pods cannot reach the pod network of other nodes, such as %s on %s", nodes[running].PodCIDR, nodes[running].Name)
+	return fmt.Sprintf("pods get no answer from other nodes' own addresses in the pod network, such as %s on %s, so they may not "+
+		"reach the pods there either", bridgeAddress(nodes[running].PodCIDR), nodes[running].Name)
 }
 
 func bridgeAddress(podCIDR netip.Prefix) netip.Addr { return podCIDR.Masked().Addr().Next() }

@@ -87,7 +87,11 @@ func TestBlockedTraffic_NamesOnlyRulesThatBreakWhatPodsNeed(t *testing.T) {
 		{name: "API", firewall: "iptables-nft -A INPUT -s 10.244.0.0/16 -p tcp --dport 6443 -j REJECT",
 			want: []string{"API at 192.0.2.1:6443", "ip filter INPUT handle"}},
 		{name: "OtherNode", firewall: "iptables-legacy -t raw -A OUTPUT -d 10.244.1.0/24 -j DROP; iptables-legacy -A INPUT -p tcp --dport 23 -j DROP",
-			want: []string{"10.244.1.0/24 on b", "is the rule `iptables-legacy -t raw -A OUTPUT -d 10.244.1.0/24 -j DROP`:"}},
+			want: []string{"10.244.1.1 on b", "dropped meanwhile by the rule `iptables-legacy -t raw -A OUTPUT -d 10.244.1.0/24 -j DROP`:"}},
+		// The route stands for the other node's firewall, which this host cannot see.
+		{name: "OtherNodeHidesItsPorts",
+			firewall: nftInputRule("tcp dport 25 drop") + "; ip address delete " + otherBridgeIP + "/32 dev lo; ip route add 10.244.1.0/24 dev lo",
+			want:     []string{"may not reach the pods", "may have been dropped, without being counted", "the firewall of the host that was probed"}},
 		{name: "UnrelatedPort", firewall: nftInputRule("tcp dport 25 drop")},
 		{name: "PodsReachOnlyWhatTheyNeed", firewall: nftInputRule("ct state established accept; th dport { 53, 6443 } accept; " + fromPods + "drop")},
 		{name: "OtherNodeOpensOnlyTheAPI", firewall: nftInputRule("ip daddr " + otherBridgeIP + " tcp dport != 6443 drop")},
