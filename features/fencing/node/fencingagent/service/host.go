@@ -45,10 +45,20 @@ func (SystemdHost) Flush(ctx context.Context) error { return discard.FlushUnmoun
 
 // Reset implements Host.
 func (SystemdHost) Reset(ctx context.Context, powerOff bool) error {
-	syncErr := discard.SyncReachable(ctx) // It fails for the blocked volumes.
+	return resetCalls{sync: discard.SyncReachable, powerOff: discard.PowerOff, reboot: discard.Reboot}.reset(ctx, powerOff)
+}
+
+// resetCalls are the steps of a reset that a test must replace.
+type resetCalls struct {
+	sync             func(context.Context) error
+	powerOff, reboot func() error
+}
+
+func (c resetCalls) reset(ctx context.Context, powerOff bool) error {
+	syncErr := c.sync(ctx) // It fails for the blocked volumes.
 	if powerOff {
 		upsErr := cutUPSOutlets(ctx) // The host must power off even if this fails.
-		return errors.Join(discard.PowerOff(), syncErr, upsErr)
+		return errors.Join(c.powerOff(), syncErr, upsErr)
 	}
-	return errors.Join(discard.Reboot(), syncErr)
+	return errors.Join(c.reboot(), syncErr)
 }
