@@ -87,7 +87,7 @@ func TestTar_FollowsLinksUpToTheLimit(t *testing.T) {
 
 func TestDecompressed_RefusesAFileThatExpandsTooFar(t *testing.T) {
 	testalloc.WantRefusal(t, "2000 times its size", 8, func() error {
-		plain, err := Decompressed(Bytes(testzstd.Zeros(nil, 1<<30)))
+		plain, err := Decompressed(Bytes(testzstd.Zeros(nil, 80<<20)))
 		if err != nil {
 			return err
 		}

@@ -70,7 +70,7 @@ func TestRead_VerifiesASharedDockerLayerOnce(t *testing.T) {
 }
 
 func TestRead_CompressedLayersShareOneLimit(t *testing.T) {
-	layer := testzstd.Zeros(nil, 300<<20)
+	layer := testzstd.Zeros(nil, 40<<20)
 	plain, err := archive.Decompressed(archive.Bytes(layer))
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,7 @@ import "io"
 
 const (
 	// freeExpansion is what compressed data of any size may expand to.
-	freeExpansion = 512 << 20
+	freeExpansion = 64 << 20
 	// maxCompressionRatio is about twice what gzip can reach. zstd, bzip2 and xz exceed it only on long runs of one pattern.
 	maxCompressionRatio = 2000
 )

@@ -10,7 +10,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"text/template"
 	"time"
 
@@ -86,22 +85,24 @@ func TestLoadValues_RefusesFilesPastALimit(t *testing.T) {
 }
 
 func TestRender_RefusesTemplatesPastALimit(t *testing.T) {
-	for want, bytes := range map[string]int{"run for more than": 0, "GiB of memory": 2 * maxTemplateMemory} {
-		dir := writeSource(t, map[string]string{"Chart.yaml": minimalChart, "templates/a.yaml": "{{ work }}"})
-		synctest.Test(t, func(t *testing.T) {
-			// This stands for a loop. It does not touch its memory, and the bubble's clock runs while it waits.
+	for want, bytes := range map[string]int{"of CPU time": 0, "GiB of memory": 2 * maxTemplateMemory} {
+		t.Run(want, func(t *testing.T) {
+			dir := writeSource(t, map[string]string{"Chart.yaml": minimalChart, "templates/a.yaml": "{{ work }}"})
+			// This stands for a loop, but ends with the test. It does not touch its memory.
 			work := func() int {
 				memory := make([]byte, bytes)
-				select {
-				case <-t.Context().Done():
-				case <-time.After(time.Hour):
+				for limit := usedCPUTime() + 2*maxTemplateCPUTime; t.Context().Err() == nil && usedCPUTime() < limit; {
+					runtime.KeepAlive(memory)
 				}
-				runtime.KeepAlive(memory)
 				return 0
 			}
+			before := usedCPUTime()
 			_, err := Recipe{Name: "a", Kubernetes: "1.37.0"}.render(t.Context(), dir, applications.ForInstall, template.FuncMap{"work": work})
 			if !errors.Is(err, inputlimit.ErrExceeded) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want an error with %q", err, want)
+			}
+			if used := usedCPUTime() - before; used > maxTemplateCPUTime+time.Second {
+				t.Errorf("got the refusal after %s of CPU time, want it within a second of the limit", used)
 			}
 		})
 	}
