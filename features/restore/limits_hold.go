@@ -9,8 +9,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-
-	"github.com/tripod-cluster/tripod/api/auth/controllerauth"
 )
 
 const (
@@ -27,7 +25,7 @@ const (
 const limitsHoldCondition = `request.resource.resource == "namespaces" ?
 !("` + limitsHoldProbe + `" in object.metadata.?annotations.orValue({})) :
 request.?dryRun.orValue(false) || request.resource.resource in ["resourcequotas", "limitranges"] ||
-"` + controllerauth.Group + `" in request.userInfo.groups`
+` + isControllerRequest
 
 func limitsHold(namespace string) (*admissionv1.ValidatingAdmissionPolicy, *admissionv1.ValidatingAdmissionPolicyBinding) {
 	name, version := metav1.ObjectMeta{Name: limitsHoldPrefix + namespace}, admissionv1.SchemeGroupVersion.String()

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/util/retry"
 
@@ -31,11 +32,15 @@ const (
 	exemptionRenewal  = ExemptionLifetime / 4
 )
 
+// isControllerRequest is a CEL condition. In a cluster that is not hardened, the controllers act as the API server.
+const isControllerRequest = `("` + controllerauth.Group + `" in request.userInfo.groups || ` +
+	`request.userInfo.username == "` + user.APIServerUser + `")`
+
 // exemptionExpression is false if a node or a cluster administrator writes the namespace's objects, if a controller does
 // and the third argument holds, and for its Services' IPAddresses and its PVCs' PersistentVolumes. The comment changes with
 // each renewal.
 const exemptionExpression = `!(has(request.namespace) && request.namespace == %[1]q && (` +
-	`"` + controllerauth.Group + `" in request.userInfo.groups ? %[3]s : "system:nodes" in request.userInfo.groups || ` +
+	isControllerRequest + ` ? %[3]s : "system:nodes" in request.userInfo.groups || ` +
 	`authorizer.group("*").resource("*").check("*").allowed())) && !(object != null && (` +
 	`request.resource.resource == "ipaddresses" && object.?spec.?parentRef.?namespace.orValue("") == %[1]q || ` +
 	`request.resource.resource == "persistentvolumes" && object.?spec.?claimRef.?namespace.orValue("") == %[1]q)) // renewed at %[2]s`
