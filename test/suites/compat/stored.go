@@ -12,7 +12,7 @@ import (
 // plain values, lists and maps, which have no fields.
 var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/admin/series":         {"api/auth/admincredential", "Series"},
-	"/tripod/application-restore":  {"applications", "LostChanges"},
+	"/tripod/application-restore":  {"features/applications", "LostChanges"},
 	"/tripod/applications/":        {"features/applications/peer", "storedRecord"},
 	"/tripod/ceph/":                {"features/ceph/peer", "connection"},
 	"/tripod/cluster":              {"controlplane/seal", "Contents"},
