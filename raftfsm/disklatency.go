@@ -16,7 +16,7 @@ const (
 	outlierFactor = 5
 )
 
-// diskReport is what a peer tells the others about the speed of its disk. It is zero in earlier releases.
+// diskReport is what a peer tells the others about the speed of its disk. It is zero until the first append.
 type diskReport struct {
 	// Latency is the moving average of the log appends, without the time in which the process was short of CPU.
 	Latency time.Duration `json:"latency,omitempty"`

@@ -35,12 +35,12 @@ func TestFasterQuorum_NeedsTwoDisksKnownToBeFast(t *testing.T) {
 		third PeerStatus
 		want  int
 	}{
-		"fast":            {PeerStatus{Reachable: true, disk: fast}, 2},
-		"slow":            {PeerStatus{Reachable: true, disk: slow}, 0},
-		"hung":            {PeerStatus{Reachable: true, disk: diskReport{Latency: time.Millisecond, Wait: time.Minute}}, 0},
-		"full":            {PeerStatus{Reachable: true, DiskFull: true, disk: fast}, 0},
-		"earlier release": {PeerStatus{Reachable: true}, 0},
-		"down":            {PeerStatus{}, 0},
+		"fast":      {PeerStatus{Reachable: true, disk: fast}, 2},
+		"slow":      {PeerStatus{Reachable: true, disk: slow}, 0},
+		"hung":      {PeerStatus{Reachable: true, disk: diskReport{Latency: time.Millisecond, Wait: time.Minute}}, 0},
+		"full":      {PeerStatus{Reachable: true, DiskFull: true, disk: fast}, 0},
+		"no report": {PeerStatus{Reachable: true}, 0},
+		"down":      {PeerStatus{}, 0},
 	} {
 		peers := []PeerStatus{{Reachable: true, disk: slow}, {Reachable: true, disk: fast}, c.third}
 		for i := range peers {

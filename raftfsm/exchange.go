@@ -8,7 +8,7 @@ import (
 
 // Exchange sends a message of at most 8 MiB to Config.OnExchange of the member at addr (host:port), and returns the
 // reply. It needs no quorum, and uses a new connection on which both members are authenticated by their IDs. The error is
-// errors.ErrUnsupported if the member has no handler or runs an earlier release.
+// errors.ErrUnsupported if the member has no handler.
 func (n *Node) Exchange(ctx context.Context, member PeerID, addr string, message []byte) ([]byte, error) {
 	conn, err := n.peers.streams.dial(ctx, member, addr, protoRPC)
 	if err != nil {

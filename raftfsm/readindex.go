@@ -139,7 +139,7 @@ func (c *confirmer) confirm() (uint64, error) {
 }
 
 // ownConfirmation returns the body of a follower's read index request: its current term, or nothing if it must not count
-// towards a quorum. Call it after the reads have arrived. Leaders of older releases ignore the body.
+// towards a quorum. Call it after the reads have arrived.
 func (c *confirmer) ownConfirmation() []byte {
 	if !c.active() {
 		return nil

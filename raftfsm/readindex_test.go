@@ -192,7 +192,7 @@ func TestReadIndex_CountsTheAskingFollower(t *testing.T) {
 		{"a voter in the leader's term", f.id, f.confirms.ownConfirmation(), true},
 		{"a voter in a later term", f.id, binary.BigEndian.AppendUint64(nil, term+1), false},
 		{"a voter in an earlier term", f.id, binary.BigEndian.AppendUint64(nil, term-1), false},
-		{"a voter of an older release", f.id, nil, false},
+		{"a voter that sends no term", f.id, nil, false},
 		{"a voter that has lost its log", f.id, (&confirmer{raft: f.raft, active: func() bool { return false }}).ownConfirmation(), false},
 		{"a peer that does not vote", 0xff, f.confirms.ownConfirmation(), false},
 	} {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -377,14 +376,6 @@ func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
 	b, err := p.sendAdmissionRPC(ctx, id, string(h.Addr))
 	if err == nil {
 		err = json.Unmarshal(b, &target)
-	}
-	var re *rpcError
-	if errors.As(err, &re) && re.code == codeOther && strings.Contains(re.text, unknownCall) {
-		if s == stateNew { // An older leader has no admission RPC. A peer that it adds is assumed to be new.
-			p.enableVoting()
-			return true
-		}
-		err = errors.New("the leader runs an older version: upgrade it")
 	}
 	if err != nil {
 		if !tryElsewhere(err) && p.lastError != err.Error() && !p.env.stopping() {

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -19,11 +18,6 @@ import (
 // The client sends the hello and a replaceRequest, and receives a replaceResponse. Both messages are JSON with a 4-byte
 // big-endian length prefix.
 const protoReplaceV2 = "tripod-replaced/2"
-
-// protoReplaceV1 is the protocol of the first release (commit 83773f7). The hello is followed by the number of replaced
-// clusters (4 bytes) and their IDs (8 bytes each, big endian). The response is one byte. A first-release peer gives up
-// its state if its cluster is listed, even if that cluster is still running.
-const protoReplaceV1 = "tripod-replaced/1"
 
 // maxReplaceMessageBytes is the size limit of a request or response, in bytes.
 const maxReplaceMessageBytes = 64 << 10
@@ -177,23 +171,12 @@ func (s *streams) sendReplaceRequest(ctx context.Context, peer PeerID, addr stri
 	fail := func(err error) (replaceResponse, error) {
 		return replaceResponse{}, fmt.Errorf("ask peer %v at %s for its cluster: %w", peer, addr, err)
 	}
-	conn, untrack, err := s.connect(ctx, peer, addr, protoReplaceV2, protoReplaceV1)
+	conn, untrack, err := s.connect(ctx, peer, addr, protoReplaceV2)
 	if err != nil {
 		return replaceResponse{}, err
 	}
 	defer untrack()
 	defer conn.Close()
-	if conn.ConnectionState().NegotiatedProtocol == protoReplaceV1 {
-		// A first-release peer complies unconditionally, so list only the clusters that agreed.
-		a, err := s.sendReplaceRequestV1(conn, peer, c.Agreed)
-		if err == nil && a.Code == helloWrongCluster {
-			err = errors.New("the peer belongs to another cluster, and its controld version cannot detect a split brain: upgrade it, or run `controld join --reset` there to discard that cluster")
-		}
-		if err != nil {
-			return fail(err)
-		}
-		return a, nil
-	}
 	var a replaceResponse
 	if _, err = conn.Write(s.hello(peer)); err == nil {
 		err = writeMessage(conn, c)
@@ -207,34 +190,14 @@ func (s *streams) sendReplaceRequest(ctx context.Context, peer PeerID, addr stri
 	return a, nil
 }
 
-// sendReplaceRequestV1 performs the exchange of protoReplaceV1.
-func (s *streams) sendReplaceRequestV1(conn io.ReadWriter, peer PeerID, replaced []uint64) (replaceResponse, error) {
-	b := binary.BigEndian.AppendUint32(s.hello(peer), uint32(len(replaced)))
-	for _, id := range replaced {
-		b = binary.BigEndian.AppendUint64(b, id)
-	}
-	var code [1]byte
-	_, err := conn.Write(b)
-	if err == nil {
-		_, err = io.ReadFull(conn, code[:])
-	}
-	return replaceResponse{Code: code[0]}, err
-}
-
-// serveReplaceRequest serves a connection of either protocol version.
+// serveReplaceRequest serves a connection of protoReplaceV2.
 func (s *streams) serveReplaceRequest(conn *tls.Conn) error {
 	cluster, from, to, err := readHello(conn)
 	if err != nil {
 		return err
 	}
-	old := conn.ConnectionState().NegotiatedProtocol == protoReplaceV1
 	var c replaceRequest
-	if old {
-		c.Replaced, err = readReplacedClusterIDs(conn)
-	} else {
-		err = readMessage(conn, &c)
-	}
-	if err != nil {
+	if err := readMessage(conn, &c); err != nil {
 		return fmt.Errorf("read the replacement request of peer %v: %w", from, err)
 	}
 	if len(c.Replaced) > maxReplaced {
@@ -247,24 +210,7 @@ func (s *streams) serveReplaceRequest(conn *tls.Conn) error {
 			return err
 		}
 	}
-	if old {
-		_, err = conn.Write([]byte{a.Code})
-		return err
-	}
 	return writeMessage(conn, a)
-}
-
-func readReplacedClusterIDs(r io.Reader) ([]uint64, error) {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, err
-	}
-	count := binary.BigEndian.Uint32(head[:])
-	if count > maxReplaced {
-		return nil, fmt.Errorf("too many replaced clusters (%d)", count)
-	}
-	out := make([]uint64, count)
-	return out, binary.Read(r, binary.BigEndian, out)
 }
 
 func writeMessage(w io.Writer, v any) error {

@@ -87,7 +87,7 @@ type peerState struct {
 	Memory      MemoryUsage `json:"memory,omitzero"`
 	// Seen is what it knows of who asks.
 	Seen peerProgress `json:"seen,omitzero"`
-	// SeenIn is the ID of the cluster that Seen belongs to. It is 0 if that is unknown, and in older releases.
+	// SeenIn is the ID of the cluster that Seen belongs to. It is 0 if that is unknown.
 	SeenIn uint64 `json:"seenIn,omitempty"`
 }
 

@@ -144,7 +144,7 @@ func (s *streams) serve(raw net.Conn) {
 	server = server.Clone()
 	server.ClientAuth = tls.RequireAndVerifyClientCert
 	server.MinVersion = tls.VersionTLS13
-	server.NextProtos = []string{protoRaft, protoRPC, protoRoster, protoReplaceV2, protoReplaceV1}
+	server.NextProtos = []string{protoRaft, protoRPC, protoRoster, protoReplaceV2}
 	server.SessionTicketsDisabled = true // a resumed session would outlive its certificate
 	c := tls.Server(raw, server)
 	c.SetDeadline(time.Now().Add(handshakeTimeout))
@@ -156,7 +156,7 @@ func (s *streams) serve(raw net.Conn) {
 	case protoRoster:
 		s.roster(s.wrap(c, 0, untrack))
 		return
-	case protoReplaceV2, protoReplaceV1:
+	case protoReplaceV2:
 		fail(cmp.Or(s.serveReplaceRequest(c), io.EOF))
 		return
 	}
