@@ -1,7 +1,6 @@
 package iptables
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -10,9 +9,6 @@ import (
 	gosync "sync"
 	"testing"
 	"time"
-
-	"github.com/google/nftables"
-	"github.com/google/nftables/userdata"
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
@@ -62,12 +58,6 @@ func randomService(r *rand.Rand, n int) *dataplane.Service {
 	return s
 }
 
-func openWithReleasedLayout(t *testing.T) *Backend {
-	b := open(t)
-	b.families[0].pol.chainPerEndpoint = true
-	return b
-}
-
 func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	r := rand.New(rand.NewPCG(1, 1))
@@ -102,42 +92,6 @@ func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 	}
 }
 
-// Earlier releases compare only the first fingerprint of each rule. If those match, a rollback rewrites no chain in use.
-func TestRollback_FindsItsOwnFingerprints(t *testing.T) {
-	firstFingerprints := func() map[string][]byte {
-		c, err := nftables.New(nftables.AsLasting())
-		must(t, err)
-		defer func() { must(t, c.CloseLasting()) }()
-		chains, err := c.ListChainsOfTableFamily(nftables.TableFamilyIPv4)
-		must(t, err)
-		out := map[string][]byte{}
-		for _, chain := range chains {
-			rules, err := c.GetRules(chain.Table, chain)
-			must(t, err)
-			for _, r := range rules {
-				out[chain.Name] = append(out[chain.Name], userdata.Get(r.UserData, 0x54)...)
-			}
-		}
-		return out
-	}
-	r, all := rand.New(rand.NewPCG(2, 2)), []*dataplane.Service{remoteService(100)}
-	for n := range 20 {
-		all = append(all, randomService(r, n))
-	}
-	sync(t, openWithReleasedLayout(t), all...)
-	released := firstFingerprints()
-	sync(t, open(t), all...)
-	upgraded := firstFingerprints()
-	if len(upgraded) >= len(released) {
-		t.Errorf("got %d chains after the upgrade, want fewer than %d", len(upgraded), len(released))
-	}
-	for chain, got := range upgraded {
-		if len(got) == 0 || !bytes.Equal(got, released[chain]) {
-			t.Errorf("chain %s: got fingerprints %x, want %x", chain, got, released[chain])
-		}
-	}
-}
-
 func TestLayoutChange_DropsNoConnection(t *testing.T) {
 	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	stage := nettest.NewStage(t)
@@ -150,12 +104,21 @@ func TestLayoutChange_DropsNoConnection(t *testing.T) {
 		}
 		all = append(all, s)
 	}
-	sync(t, openWithReleasedLayout(t), all...)
+	var chained []*dataplane.Service // the same Services, with a chain for each endpoint
+	for _, s := range all {
+		c := *s
+		c.Endpoints = slices.Clone(s.Endpoints)
+		for i := range c.Endpoints {
+			c.Endpoints[i].Unplaced = true
+		}
+		chained = append(chained, &c)
+	}
+	sync(t, open(t), chained...)
 	established := stage.A.Open("tcp", all[0].VirtualAddrs()[0].String())
 	defer established.Close()
-	for _, b := range []*Backend{open(t), openWithReleasedLayout(t)} {
-		done := make(chan error, 1)
-		go func() { done <- b.Sync(t.Context(), all) }()
+	for _, services := range [][]*dataplane.Service{all, chained} {
+		b, done := open(t), make(chan error, 1)
+		go func() { done <- b.Sync(t.Context(), services) }()
 		for last := false; !last; {
 			last = len(done) > 0
 			for n := 0; n < len(all); n += 20 {

@@ -42,8 +42,6 @@ func sepName(s *dataplane.Service, e dataplane.Endpoint) string {
 type policy struct {
 	clusterCIDR   netip.Prefix // of the service's family; invalid: unknown
 	masqueradeAll bool
-	// chainPerEndpoint selects the layout of releases up to 0.1.0~991, as the reference for tests.
-	chainPerEndpoint bool
 }
 
 // planner builds one service's plan.
@@ -136,11 +134,11 @@ func (p *planner) balance(name string, eps []dataplane.Endpoint, clusterIP bool)
 		r, sep := netrules.Rule{Comment: portName + " -> " + e.Addr.String()}, sepName(p.s, e)
 		// Only affinity and hairpin traffic need a chain for the endpoint. Every chain and rule slows down all later
 		// changes, because the kernel validates the whole table.
-		if e.Local || e.Unplaced || p.s.AffinityTimeout > 0 || p.pol.chainPerEndpoint {
+		if e.Local || e.Unplaced || p.s.AffinityTimeout > 0 {
 			p.endpointChain(sep, e)
 			r.Do = jump(sep)
 		} else {
-			r.Proto, r.Do, r.Inlines = uint8(p.s.Protocol), netrules.Action{Verb: netrules.DNAT, To: e.Addr}, sep
+			r.Proto, r.Do = uint8(p.s.Protocol), netrules.Action{Verb: netrules.DNAT, To: e.Addr}
 		}
 		if left := len(eps) - i; left > 1 {
 			r.Chance = 1 / float64(left)

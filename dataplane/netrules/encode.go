@@ -164,12 +164,7 @@ func (r *Rule) encode(f Family) encodedRule {
 func (r *Rule) encodeWith(w *attrEncoder, f Family, hash fingerprint) encodedRule {
 	w.b = w.b[:0]
 	r.encodeExpressions(w, f)
-	if r.Inlines == "" {
-		w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, hash))
-	} else {
-		jump := Rule{Chance: r.Chance, Comment: r.Comment, Do: Action{Verb: Jump, Chain: r.Inlines}}
-		w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, jump.fingerprint(w, f), hash))
-	}
+	w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, hash))
 	return encodedRule{attrs: slices.Clone(w.b), hash: hash}
 }
 
@@ -222,21 +217,17 @@ func (r *Rule) encodeExpressions(w *attrEncoder, f Family) {
 // prints them, but nft then refuses to load the saved rule set.
 const MaxComment = 128
 
-func encodeRuleUserData(comment string, hashes ...fingerprint) []byte {
+func encodeRuleUserData(comment string, hash fingerprint) []byte {
 	comment = comment[:min(len(comment), MaxComment)]
-	b := make([]byte, 0, len(comment)+3+10*len(hashes))
+	b := make([]byte, 0, len(comment)+5+len(hash))
 	if comment != "" {
 		b = append(b, udataComment, byte(len(comment)+1))
 		b = append(append(b, comment...), 0)
 	}
-	for _, hash := range hashes {
-		b = append(append(b, udataFingerprint, byte(len(hash))), hash[:]...)
-	}
-	return b
+	return append(append(b, udataFingerprint, byte(len(hash))), hash[:]...)
 }
 
-// parseFingerprint returns the last fingerprint in a rule's user data. Releases up to 0.1.0~991 use the first; see
-// Rule.Inlines.
+// parseFingerprint returns the last fingerprint in a rule's user data. Some rules that 0.2.0 has left in the kernel have two.
 func parseFingerprint(udata []byte) (p fingerprint, ok bool) {
 	for len(udata) >= 2 {
 		typ, n := udata[0], int(udata[1])

@@ -91,11 +91,6 @@ type Rule struct {
 	Comment   string
 	Do        Action
 	NotDstNet netip.Prefix // the destination must not be in it
-
-	// Inlines names a chain if this rule has the same effect as an earlier release's jump to that chain. The jump had the
-	// same Chance and Comment, and no other match. After a rollback, that release takes this rule for its jump and keeps
-	// it. This matters because that release can split the rewrite of a chain across transactions.
-	Inlines string
 }
 
 func protoName(p uint8) string {
