@@ -4,9 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -26,16 +24,6 @@ func (b *Testbed) Cluster() Cluster { return Cluster{Fleet: b.Fleet, State: b.St
 
 // Kubeconfig returns the path of the administrator's kubeconfig on this machine. Its server is the virtual IP.
 func (b *Testbed) Kubeconfig() string { return b.Cluster().Kubeconfig() }
-
-var kubeconfigServer = regexp.MustCompile(`server: https://.*`)
-
-// FetchKubeconfig replaces Kubeconfig with that of a peer, with the server at an IP address. A test that creates its
-// own cluster calls it before it uses Kubectl, Apply or Client.
-func (b *Testbed) FetchKubeconfig(t testing.TB, from Host, address string) {
-	t.Helper()
-	content := kubeconfigServer.ReplaceAllString(from.Run(t, "cat "+adminKubeconfig), "server: "+apiURL(address))
-	Must(t, os.WriteFile(b.Kubeconfig(), []byte(content+"\n"), 0o600))
-}
 
 func apiURL(address string) string { return "https://" + net.JoinHostPort(address, "6443") }
 
