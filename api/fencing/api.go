@@ -4,8 +4,8 @@ import "time"
 
 // Nodes of different versions rely on each other's timing, so Duration may never grow and Margin may never shrink.
 const (
-	// Duration is the shortest lease time, and the only one that release 29571a3 knows. The lease time is how long a
-	// renewal lasts, counted from before its request was sent.
+	// Duration is the shortest lease time. The lease time is how long a renewal lasts, counted from before its request
+	// was sent.
 	Duration = 6 * time.Second
 	// MaxLeaseTime is the longest lease time.
 	MaxLeaseTime = 5 * time.Minute
@@ -71,7 +71,7 @@ type NodeReport struct {
 	Watchdog string `json:"watchdog,omitempty"`
 	// Problem says why the node cannot arm its lease or finish a cleanup, and what to do.
 	Problem string `json:"problem,omitempty"`
-	// FollowsLeaseTime is false for an agent that ignores SyncResponse.LeaseTime.
+	// FollowsLeaseTime is always true. Without it, a peer of 0.2.0 advises upgrading the node.
 	FollowsLeaseTime bool   `json:"followsLeaseTime,omitempty"`
 	Bonds            []Bond `json:"bonds,omitempty"`
 }

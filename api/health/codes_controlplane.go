@@ -240,10 +240,4 @@ var (
 		NextStep: "Spread the replicas over more hosts, or add capacity.",
 		Page:     "availability/whatif.md",
 	})
-	Unclassified = define(Definition{
-		Code: "unclassified", Severity: SeverityWarning,
-		Title:    "A daemon of an earlier release reports a problem",
-		NextStep: "Follow the advice in the message. The problem gets a code of its own when that host is upgraded.",
-		Page:     "troubleshoot/troubleshooting.md#look-up-a-message",
-	})
 )

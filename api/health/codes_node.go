@@ -55,6 +55,11 @@ var (
 		NextStep: "Fix the error from the API server. After a timeout, run `controld status` on a peer.",
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-node-is-notready",
 	})
+	NodeFeedDenied = define(Definition{
+		Code: "node-feed-denied", Severity: SeverityWarning,
+		Title:    "A node may not read the cluster's settings",
+		NextStep: "Check the ClusterRole and ClusterRoleBinding tripod:node-feed, and any webhook that rejects them or denies the node.",
+	})
 	NodeOffline = define(Definition{
 		Code: "node-offline", Severity: SeverityCritical,
 		Title:    "A node runs its pods without the control plane",

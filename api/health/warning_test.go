@@ -41,7 +41,7 @@ func TestLimit_CountsTheRestOfEachCode(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if Limit(nil, 1) == nil {
-		t.Error("got nil, want an empty list, because nil identifies the status of an earlier release")
+		t.Error("got nil, want an empty list, because JSON has null for nil")
 	}
 }
 

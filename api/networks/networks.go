@@ -148,11 +148,6 @@ func (n Networks) Equal(o Networks) bool {
 	return slices.Equal(n.Pods, o.Pods) && slices.Equal(n.Services, o.Services)
 }
 
-// Extends reports whether n is o with a secondary IP family added.
-func (n Networks) Extends(o Networks) bool {
-	return len(n.Pods) == 2 && len(n.Services) == 2 && Networks{n.Pods[:1], n.Services[:1]}.Equal(o)
-}
-
 // With returns n with each CIDR replaced by the override of the same IP family. Overrides of families that n lacks are
 // ignored.
 func (n Networks) With(overrides Networks) Networks {

@@ -69,9 +69,6 @@ func TestAddFamily(t *testing.T) {
 	} {
 		checkCIDRsOrError(t, c, cidrsOrError(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.AddFamily(IPv6, n) }), c.want)
 	}
-	if !both.Extends(one) || one.Extends(both) || both.Extends(both) || both.Extends(Default(IPv6)) {
-		t.Error("want Extends true only if a secondary family was added to the same primary one")
-	}
 }
 
 func TestNetworks_JSONAndDNSAddress(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/rest"
 )
 
@@ -25,8 +26,8 @@ type Update struct {
 }
 
 // Follow reads the feed, starting at pos, and returns the error that ended it. It calls apply for each
-// complete batch, after advancing pos. If apply is nil, the Nodes are not decoded. A peer without the feed causes a
-// NotFound or Forbidden error. A stream that reaches its maximum age is reopened at once.
+// complete batch, after advancing pos. If apply is nil, the Nodes are not decoded. A peer that denies the feed causes
+// a Forbidden error. A stream that reaches its maximum age is reopened at once.
 func (r *Receiver) Follow(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
 	return r.follow(ctx, api, pos, true, apply)
 }
@@ -36,10 +37,10 @@ func (r *Receiver) follow(ctx context.Context, api rest.Interface, pos *Position
 	defer r.setReady(false)
 	for {
 		err := r.readStream(ctx, api, pos, lasting, apply)
-		if lacksFeed(err) {
-			r.setLegacyPeer(true)
+		if apierrors.IsForbidden(err) {
+			r.setDenial(err)
 		}
-		r.setInterrupted(!lacksFeed(err))
+		r.setInterrupted(!apierrors.IsForbidden(err))
 		if !errors.Is(err, errMaxAge) {
 			return err
 		}
@@ -95,7 +96,7 @@ func (r *Receiver) readBatches(in *bufio.Reader, uplink *Uplink, pos *Position, 
 			return err
 		}
 		if first {
-			r.setLegacyPeer(kind != frameReadiness)
+			r.setDenial(nil)
 			uplink.open(string(f.Payload))
 		}
 		switch {

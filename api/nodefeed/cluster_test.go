@@ -115,6 +115,8 @@ func (p *testPeer) serveAPI(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no feed", status)
 	case r.URL.Path == Path:
 		p.ServeHTTP(w, r)
+	case r.URL.Query().Has("watch") && r.URL.Query().Get("timeoutSeconds") != strconv.Itoa(deniedRetrySeconds):
+		http.Error(w, "this watch would delay the next attempt at the feed", http.StatusBadRequest)
 	case r.URL.Query().Has("watch"):
 		p.watches.Add(1)
 		defer p.watches.Add(-1)

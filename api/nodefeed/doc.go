@@ -16,6 +16,6 @@
 // A stream whose request has a body is a session, in which the node also sends frames. WriteClient sends Lease renewals and
 // Events that way, and falls back to ordinary requests.
 //
-// Server is the peer's side. NewInformer is the node's side, and uses an ordinary watch if the peer has no feed.
+// Server is the peer's side. NewInformer is the node's side, and uses an ordinary watch if the peer denies the feed.
 // wire.go describes the format.
 package nodefeed

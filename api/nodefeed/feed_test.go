@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -122,25 +121,20 @@ func TestInformer_MatchesTheStoreAcrossPeers(t *testing.T) {
 	await(peers[0])
 }
 
-func TestInformer_WatchesOnlyWhileThePeerLacksTheFeed(t *testing.T) {
+func TestInformer_WatchesOnlyWhileThePeerDeniesTheFeed(t *testing.T) {
 	t.Parallel()
-	for _, status := range []int{http.StatusNotFound, http.StatusForbidden} {
-		t.Run(strconv.Itoa(status), func(t *testing.T) {
-			t.Parallel()
-			older, newer := newTestPeer(t, 3), newTestPeer(t, 4)
-			older.denial.Store(int32(status))
-			api, moveTo := connect(t, older)
-			await := startInformer(t, api)
-			await(older)
-			poll.Until(t, time.Minute, "the informer watches", func() bool { return older.watches.Load() == 1 })
-			moveTo(newer)
-			await(newer)
-			newer.set(testNode(7)) // The ordinary watch of a testPeer would not deliver this.
-			await(newer)
-			moveTo(older)
-			await(older)
-		})
-	}
+	denying, serving := newTestPeer(t, 3), newTestPeer(t, 4)
+	denying.denial.Store(http.StatusForbidden)
+	api, moveTo := connect(t, denying)
+	await := startInformer(t, api)
+	await(denying)
+	poll.Until(t, time.Minute, "the informer watches", func() bool { return denying.watches.Load() == 1 })
+	moveTo(serving)
+	await(serving)
+	serving.set(testNode(7)) // The ordinary watch of a testPeer would not deliver this.
+	await(serving)
+	moveTo(denying)
+	await(denying)
 }
 
 func TestSource_OrdinaryWatchEndsTheOutage(t *testing.T) {

@@ -14,14 +14,18 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/utils/ptr"
 )
 
 // The delay before a reconnect doubles with each failure, and a random part of up to the same length is added.
 const minReconnectDelay, maxReconnectDelay = 250 * time.Millisecond, 4 * time.Second
 
+// deniedRetrySeconds ends the ordinary watch that replaces a denied feed, so that the node soon receives settings again.
+const deniedRetrySeconds = 60
+
 var errFirstBatchRead = errors.New("the first batch was read")
 
-// NewInformer returns an informer of the projections of all Nodes. If a peer lacks or denies the feed, the informer lists and
+// NewInformer returns an informer of the projections of all Nodes. If a peer denies the feed, the informer lists and
 // watches the Nodes instead, and tries the feed again whenever that watch ends. While it runs, it keeps r up to date.
 func (r *Receiver) NewInformer(api typedcore.CoreV1Interface) cache.SharedIndexInformer {
 	s := &source{api: api, receiver: r}
@@ -45,14 +49,12 @@ type source struct {
 	receiver *Receiver
 
 	listed     *replica // the result of the last list, until a watch takes it over
-	usesWatch  bool     // the last list found no feed
+	usesWatch  bool     // the feed was denied at the last list
 	hasWatched bool     // an ordinary watch was started since the last list
 }
 
 // IsWatchListSemanticsUnSupported makes the informer call list before watch.
 func (*source) IsWatchListSemanticsUnSupported() bool { return true }
-
-func lacksFeed(err error) bool { return apierrors.IsNotFound(err) || apierrors.IsForbidden(err) }
 
 // fetch reads all projections, in a state that is not older than resourceVersion.
 func (s *source) fetch(ctx context.Context, resourceVersion string) (*replica, error) {
@@ -74,10 +76,10 @@ func (s *source) list(ctx context.Context, options metav1.ListOptions) (runtime.
 	case err == nil:
 		s.listed, s.usesWatch = r, false
 		return r.list(), nil
-	case !lacksFeed(err):
+	case !apierrors.IsForbidden(err):
 		return nil, err
 	case !s.usesWatch:
-		s.receiver.log.Info("the peer does not offer the node feed; watching all Nodes instead", "err", err)
+		s.receiver.log.Info("the peer denies the node feed; watching all Nodes instead", "err", err)
 	}
 	s.listed, s.usesWatch, s.hasWatched = nil, true, false
 	return s.api.Nodes().List(ctx, metav1.ListOptions{ResourceVersion: options.ResourceVersion})
@@ -101,6 +103,7 @@ func (s *source) watch(ctx context.Context, options metav1.ListOptions) (watch.I
 		}
 	}
 	s.hasWatched = true
+	options.TimeoutSeconds = ptr.To[int64](deniedRetrySeconds)
 	w, err := s.api.Nodes().Watch(ctx, options)
 	if err != nil {
 		return nil, err
@@ -109,7 +112,7 @@ func (s *source) watch(ctx context.Context, options metav1.ListOptions) (watch.I
 	return w, nil
 }
 
-// follow sends the changes of r as events, across reconnects, until ctx is cancelled or it reaches a peer without the feed.
+// follow sends the changes of r as events, across reconnects, until ctx is cancelled or a peer denies the feed.
 func (s *source) follow(ctx context.Context, r *replica, events chan<- watch.Event) {
 	defer close(events)
 	delay, warned := minReconnectDelay, false
@@ -125,7 +128,7 @@ func (s *source) follow(ctx context.Context, r *replica, events chan<- watch.Eve
 			}
 			return nil
 		})
-		if lacksFeed(err) || ctx.Err() != nil {
+		if apierrors.IsForbidden(err) || ctx.Err() != nil {
 			return
 		}
 		if delay == maxReconnectDelay && !warned {

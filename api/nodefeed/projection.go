@@ -18,7 +18,7 @@ var (
 )
 
 // Project returns the fields of a Node that noded reads outside the node agent, which watches its own Node in full. The
-// result shares memory with n. A node that needs another field must tolerate older peers, which do not send it.
+// result shares memory with n. A node that needs another field must tolerate peers of 0.2.0, which do not send it.
 //
 // The resource version and the heartbeat time of the Ready condition are included, but the feed updates them only together
 // with another field.

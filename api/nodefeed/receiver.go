@@ -15,11 +15,11 @@ type Receiver struct {
 	mu         sync.Mutex
 	extensions nodeExtensions
 	settings   Settings
-	digest     uint64        // of the last settings frame; zero if the settings may differ from it
+	digest     uint64        // of the last settings frame; zero before the first
 	changed    chan struct{} // closed when settings are received
 	ready      bool
 	readyUntil time.Time // when ready last became false
-	legacyPeer bool      // the last peer that answered sends no settings
+	denial     error     // why the feed was denied; nil once a stream has opened
 	outageAt   time.Time // when the feed was interrupted; zero while it is current
 }
 
@@ -52,7 +52,7 @@ func (r *Receiver) setReady(ready bool) {
 }
 
 // Outage returns for how long the feed has been interrupted. It is zero once a new stream has caught up, and while the peer
-// offers no feed.
+// denies the feed.
 func (r *Receiver) Outage() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,6 +72,20 @@ func (r *Receiver) setInterrupted(interrupted bool) {
 	}
 }
 
+// Denial returns the error with which a peer has denied the feed, or nil if a stream has opened since. The node receives no
+// settings meanwhile.
+func (r *Receiver) Denial() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.denial
+}
+
+func (r *Receiver) setDenial(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.denial = err
+}
+
 func (r *Receiver) settingsDigest() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,11 +101,6 @@ func (r *Receiver) receiveSettings(digest uint64, payload []byte) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.store(settings, digest)
-}
-
-// store merges received settings. The caller holds mu.
-func (r *Receiver) store(settings Settings, digest uint64) {
 	r.settings, r.digest = r.settings.merge(settings), digest
 	close(r.changed)
 	r.changed = make(chan struct{})

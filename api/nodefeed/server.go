@@ -124,9 +124,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	digest, err := strconv.ParseUint(r.Header.Get(settingsHeader), 10, 64)
+	digest, _ := strconv.ParseUint(r.Header.Get(settingsHeader), 10, 64) // An invalid digest matches no settings.
 	stream := &Session{Node: node, request: r, accessChecked: time.Now(),
-		woken: make(chan struct{}, 1), subscribes: err == nil, changed: make(chan struct{}, 1), sentDigest: digest}
+		woken: make(chan struct{}, 1), changed: make(chan struct{}, 1), sentDigest: digest}
 	ctx, unregister := s.register(r.Context(), node, stream)
 	defer unregister()
 	if err := s.barrier.wait(position.revision); err != nil {
@@ -146,7 +146,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *Session, from *Position) {
-	if stream.subscribes && s.sendReadinessAndSettings(w, stream) != nil {
+	if s.sendReadinessAndSettings(w, stream) != nil {
 		return
 	}
 	schedule := s.heartbeats.Join(heartbeatInterval)

@@ -20,7 +20,6 @@ type Session struct {
 	woken    chan struct{}
 	handlers []SessionHandler // one for each of Server.extensions, or none if the node sends no frames
 
-	subscribes bool                            // the node has asked for settings and readiness
 	changed    chan struct{}                   // signals a change of the settings or the readiness
 	settings   atomic.Pointer[encodedSettings] // nil until a read has begun and ended during this session
 	sentDigest uint64                          // of the settings that the node has; used only by the request's goroutine

@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -91,17 +93,11 @@ func (s *Server) SetReady(ready bool) {
 	}
 }
 
-// subscribers returns the streams of the nodes that have asked for settings and readiness.
+// subscribers returns the open streams.
 func (s *Server) subscribers() []*Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]*Session, 0, len(s.streams))
-	for _, stream := range s.streams {
-		if stream.subscribes {
-			out = append(out, stream)
-		}
-	}
-	return out
+	return slices.Collect(maps.Values(s.streams))
 }
 
 func signal(c chan<- struct{}) {

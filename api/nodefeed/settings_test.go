@@ -28,7 +28,6 @@ type settingsPeer struct {
 	generation atomic.Int64 // zero makes the CAs unreadable
 	changes    chan struct{}
 	requests   atomic.Int64
-	released   bool // it ignores the request for settings
 }
 
 func newSettingsPeer(t *testing.T, generation int64) *settingsPeer {
@@ -53,9 +52,6 @@ func (w pipeResponse) Write(b []byte) (int, error) { return w.pipe.Write(b) }
 
 func (p *settingsPeer) RoundTrip(r *http.Request) (*http.Response, error) {
 	p.requests.Add(1)
-	if p.released {
-		r.Header.Del(settingsHeader)
-	}
 	body, pipe := io.Pipe()
 	go func() {
 		defer pipe.Close()
@@ -106,7 +102,7 @@ func TestSettings_OlderValuesNeedAQuorum(t *testing.T) {
 
 func TestSettings_NewStreamGetsNoResultOfAnEarlierRead(t *testing.T) {
 	p := newTestPeer(t, 0)
-	early, late := &Session{subscribes: true}, &Session{subscribes: true}
+	early, late := &Session{}, &Session{}
 	p.register(t.Context(), "early", early)
 	err := p.publishSettingsOnce(t.Context(), func(context.Context) (Settings, error) {
 		p.register(t.Context(), "late", late)
@@ -174,8 +170,8 @@ func TestReceiver_OutageLastsUntilAStreamHasCaughtUp(t *testing.T) {
 		disconnect = p.serve(t, r)
 		wantOutageAfterAMinute("connected again", 0)
 		disconnect()
-		refuse(http.StatusNotFound)
-		wantOutageAfterAMinute("on a peer without the feed", 0)
+		refuse(http.StatusForbidden)
+		wantOutageAfterAMinute("on a peer that denies the feed", 0)
 	})
 }
 
@@ -186,19 +182,26 @@ func (s statusTransport) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: int(s), Body: http.NoBody}, nil
 }
 
-func TestReceiver_AcceptsPollsOnlyOnAnOlderPeer(t *testing.T) {
+func TestReceiver_DenialLastsUntilAStreamOpens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		newer, older, r := newSettingsPeer(t, 1), newSettingsPeer(t, 2), newReceiver()
-		older.released = true
-		for _, p := range []*settingsPeer{newer, older, newer} {
-			disconnect := p.serve(t, r)
-			time.Sleep(time.Second)
-			if r.NeedsPolling() != p.released || r.PeerReadyWithin(0) == p.released {
-				t.Errorf("older peer %v: got polling %v and ready %v", p.released, r.NeedsPolling(), r.PeerReadyWithin(0))
+		p, r := newSettingsPeer(t, 1), newReceiver()
+		for _, step := range []struct {
+			status     statusTransport
+			wantDenial bool
+		}{
+			{status: http.StatusServiceUnavailable},
+			{status: http.StatusForbidden, wantDenial: true},
+			{status: http.StatusServiceUnavailable, wantDenial: true},
+		} {
+			api := typedcore.NewForConfigOrDie(&rest.Config{Host: "http://peer", QPS: -1, Transport: step.status}).RESTClient()
+			if err := r.Follow(t.Context(), api, &Position{}, nil); err == nil || (r.Denial() != nil) != step.wantDenial {
+				t.Errorf("status %d: got %v and the denial %v, want an error and denial %t", step.status, err, r.Denial(), step.wantDenial)
 			}
-			r.SetPolled(Settings{Trust: &pki.Trust{Generation: 2}})
-			wantGeneration(t, r, int(p.generation.Load()))
-			disconnect()
+		}
+		p.serve(t, r)
+		wantGeneration(t, r, 1)
+		if err := r.Denial(); err != nil {
+			t.Errorf("got %v with an open stream, want no denial", err)
 		}
 	})
 }

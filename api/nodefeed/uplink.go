@@ -11,7 +11,7 @@ var errSessionEnded = errors.New("the session with the peer has ended")
 
 // NodeHandler is the node's side of one extension. Its methods run on the goroutine that reads the stream, and must not block.
 type NodeHandler interface {
-	// Opened is called at the first frame of a stream. The Uplink to a peer of an earlier release accepts no frames.
+	// Opened is called at the first frame of a stream.
 	Opened(*Uplink)
 	// Receive gets the peer's frames in order, and may keep them. An error ends the session.
 	Receive(Frame) error

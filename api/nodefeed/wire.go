@@ -16,7 +16,7 @@ const Path = "/tripod/v1/nodes"
 const (
 	// positionHeader carries a Position: the revision and then the digests, as big-endian 64-bit numbers in base64.
 	positionHeader = "Tripod-Node-Position"
-	// settingsHeader asks for settings and readiness. It carries the digest of the node's settings in decimal, or 0.
+	// settingsHeader carries the digest of the node's settings in decimal, or 0. Without it, a peer of 0.2.0 sends none.
 	settingsHeader = "Tripod-Node-Settings"
 	contentType    = "application/vnd.tripod.nodes"
 
@@ -24,7 +24,7 @@ const (
 	// heartbeatInterval is shorter than the silence after which noded sends an HTTP/2 PING. Heartbeats to a group of
 	// nodes cost a peer much less than answers to PINGs that arrive one by one.
 	heartbeatInterval = 1800 * time.Millisecond
-	// A node disconnects after idleTimeout without a frame. Earlier releases send a heartbeat only once a minute.
+	// A node disconnects after idleTimeout without a frame.
 	idleTimeout = 2 * time.Minute
 )
 
@@ -48,7 +48,7 @@ const (
 	frameHeartbeat = 'H'
 
 	// These frames are not part of a batch. The payload of frameReadiness lists the kinds that the node may send.
-	frameReadiness = 'R' // the value is 1 if the peer is ready; a peer that sends settings begins with this frame
+	frameReadiness = 'R' // the value is 1 if the peer is ready; every stream begins with this frame
 	frameSettings  = 'T' // the payload is Settings in JSON, and the value is its digest
 	frameMaxAge    = 'E' // ends the stream; the node reconnects at once
 )

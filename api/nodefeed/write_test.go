@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
@@ -69,7 +70,8 @@ func openSession(ctx context.Context, t *testing.T, host string, transport http.
 
 func TestWriteClient_UsesOnlyAPeerThatAcceptsWrites(t *testing.T) {
 	p := newWritePeer(t)
-	for name, handler := range map[string]http.HandlerFunc{"current": p.ServeHTTP, "no feed": http.NotFound,
+	deny := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }
+	for name, handler := range map[string]http.HandlerFunc{"current": p.ServeHTTP, "denied": deny,
 		"ignores the body": func(w http.ResponseWriter, r *http.Request) {
 			r.ContentLength = 0
 			p.ServeHTTP(w, r)
@@ -85,8 +87,8 @@ func TestWriteClient_UsesOnlyAPeerThatAcceptsWrites(t *testing.T) {
 			t.Errorf("%s: got %+v, %v, want only the current peer to echo the write", name, got, err)
 		}
 		cancel()
-		if err := <-ended; lacksFeed(err) != (name == "no feed") {
-			t.Errorf("%s: got %v, want NotFound only without a feed", name, err)
+		if err := <-ended; apierrors.IsForbidden(err) != (name == "denied") {
+			t.Errorf("%s: got %v, want Forbidden only for a denied feed", name, err)
 		}
 	}
 }

@@ -44,7 +44,7 @@ type Rule struct {
 	IgnoresUnreadable bool
 }
 
-// Table has a rule for every kind. Operations that restart peers exclude each other. Those that an earlier release may
+// Table has a rule for every kind. Operations that restart peers exclude each other. Those that the previous version may
 // not support are also refused while an upgrade is stopped, because it may still be rolled back.
 var Table = []Rule{
 	{

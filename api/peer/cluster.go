@@ -38,15 +38,6 @@ func (c Cluster) WithNetworks(n networks.Networks) Cluster {
 	return c
 }
 
-// WithAddedFamily returns c with the CIDRs of o if those add an IP family to c's. Otherwise it returns c unchanged.
-func (c Cluster) WithAddedFamily(o Cluster) Cluster {
-	own, err := c.Networks()
-	if n, oerr := o.Networks(); err == nil && oerr == nil && n.Extends(own) {
-		return c.WithNetworks(n)
-	}
-	return c
-}
-
 // WithGrownNetworks returns c with the IP family and the larger pod networks that o has in addition.
 func (c Cluster) WithGrownNetworks(o Cluster) Cluster {
 	own, err := c.Networks()

@@ -20,7 +20,7 @@ func (s *SpaceStatus) Problem() error {
 	case s == nil:
 		return nil
 	case s.Full && s.FullOn != "":
-		return fmt.Errorf("the store is full on peer %s (%.2f GiB; alarm NOSPACE) and accepts only deletions: that peer is down, has less memory or runs an older release, so start it, add memory, upgrade it or remove it; or %s", s.FullOn, gib(s.Used), advice)
+		return fmt.Errorf("the store is full on peer %s (%.2f GiB; alarm NOSPACE) and accepts only deletions: that peer is down or has less memory, so start it, add memory or remove it; or %s", s.FullOn, gib(s.Used), advice)
 	case s.Full:
 		return fmt.Errorf("the store is full (%.2f GiB of %.2f GiB; alarm NOSPACE) and accepts only deletions: %s; writes resume automatically below %.2f GiB, which takes a few minutes because the history must be compacted first", gib(s.Used), gib(s.Limit), advice, gib(s.Limit/10*9))
 	case s.Used >= s.Limit/10*9:

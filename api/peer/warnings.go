@@ -14,18 +14,6 @@ import (
 // maxLag is how many Raft entries a healthy peer may be behind under load.
 const maxLag = 10_000
 
-// HealthWarnings returns s.Health. If s comes from an earlier release, it derives the warnings from the other fields.
-func (s Status) HealthWarnings(now time.Time) []health.Warning {
-	if s.Health != nil {
-		return s.Health
-	}
-	warnings := append([]health.Warning{}, health.FromMessages(health.Unclassified, "", s.Problems...)...)
-	if s.Supply != nil {
-		warnings = append(warnings, health.FromMessages(health.Unclassified, "", s.Supply.Worries...)...)
-	}
-	return append(append(warnings, s.BasicWarnings()...), s.DetailedWarnings(now)...)
-}
-
 // BasicWarnings evaluates the fields that are cheap to collect: readiness, peers, node conditions, leader tasks, the
 // store's size, snapshots and split brains.
 func (s Status) BasicWarnings() []health.Warning {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestHealthWarnings_CodeHostAndSubject(t *testing.T) {
+func TestWarnings_CodeHostAndSubject(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Status)
 		want   []string
@@ -24,7 +24,6 @@ func TestHealthWarnings_CodeHostAndSubject(t *testing.T) {
 		"pressure":          {func(s *Status) { s.Nodes[0].Short = map[string]string{"DiskPressure": ""} }, []string{"node-pressure/n/DiskPressure"}},
 		"failing task":      {func(s *Status) { s.Duties = []DutyStatus{{Name: "scheduler"}} }, []string{"leader-task-failing/a/scheduler"}},
 		"split brain":       {func(s *Status) { s.Rivals = []ConflictingCluster{{ClusterID: "1f"}} }, []string{"split-brain//1f"}},
-		"earlier release":   {func(s *Status) { s.Supply = &SupplyStatus{Worries: []string{"stopped"}} }, []string{"unclassified//"}},
 	} {
 		s := Status{
 			Name: "a", Ready: true, Leader: "b", Authorities: AuthoritiesStatus{RecoveryKeys: 1},
@@ -32,7 +31,7 @@ func TestHealthWarnings_CodeHostAndSubject(t *testing.T) {
 		}
 		c.change(&s)
 		var got []string
-		for _, w := range s.HealthWarnings(time.Now()) {
+		for _, w := range append(s.BasicWarnings(), s.DetailedWarnings(time.Now())...) {
 			got = append(got, fmt.Sprintf("%s/%s/%s", w.Code, w.Host, w.Subject))
 		}
 		if !slices.Equal(got, c.want) {

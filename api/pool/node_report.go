@@ -10,7 +10,7 @@ import (
 const NodeReportKey = Group + "/node-report"
 
 // NodeReportFeature is in status.declaredFeatures of a Node whose noded publishes its report and reads those of other
-// nodes. Earlier releases overwrite that list, so a stale annotation is ignored after a rollback.
+// nodes. Nodes of 0.2.0 ignore a report without it, and kubelet overwrites that list, which voids a stale annotation.
 const NodeReportFeature = "TripodNodeReport"
 
 // NodeReport is what a node publishes about its host's networks. Nodes use the reports to choose who announces an
@@ -48,9 +48,6 @@ func (r *NodeReport) Reaches(a netip.Addr) bool {
 	up := longestMatch(r.Networks, a)
 	return up >= 0 && up >= longestMatch(r.Down, a)
 }
-
-// Owns reports whether an address is one of the host's own.
-func (r *NodeReport) Owns(a netip.Addr) bool { return slices.Contains(r.Addresses, a) }
 
 // longestMatch is the length of the longest prefix that contains an address, or -1.
 func longestMatch(prefixes []netip.Prefix, a netip.Addr) int {

@@ -23,7 +23,7 @@ type Hold struct {
 }
 
 // The dataSourceRef of a PVC that is restored has this group and kind, and Restore.Token as its name. No such resource
-// exists, so earlier releases leave the PVC to a volume populator instead of giving it an empty volume.
+// exists, so other provisioners leave the PVC to a volume populator instead of giving it an empty volume.
 const (
 	SourceGroup = "backup.tripod.dev"
 	SourceKind  = "VolumeRestore"

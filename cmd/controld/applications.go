@@ -34,7 +34,7 @@ The exit code is 2 if a peer did not answer.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			status, err := hostapi.Call(c.Context(), admin, applications.AllPeersRoute, hostapi.None{})
-			if errors.Is(err, hostapi.ErrUnsupported) { // The daemon has not restarted since its package was upgraded.
+			if errors.Is(err, hostapi.ErrUnsupported) { // The daemon still runs 0.2.0.
 				status.Applications, err = listApplications(c.Context())
 			}
 			if err != nil {

@@ -28,6 +28,7 @@ func TestStatus_CertificateWarnings(t *testing.T) {
 		{"unreadable sealed document", 200 * day, 5 * 365 * day, 0, "it is damaged", "it is damaged", ""},
 	} {
 		st := peer.Status{Ready: true, Leader: "host1", CertificatesExpire: now.Add(c.certs), Authorities: peer.AuthoritiesStatus{Generation: 1, Ends: now.Add(c.ca), RecoveryKeys: c.recovery, Problem: c.problem}}
+		st = withWarnings(st)
 		var got string
 		if err := inspect.StatusError(st); err != nil {
 			got = err.Error()
@@ -36,7 +37,7 @@ func TestStatus_CertificateWarnings(t *testing.T) {
 			t.Errorf("%s: got warnings %q, want %q", c.name, got, c.wantWarning)
 		}
 		var out strings.Builder
-		inspect.PrintAdvice(&out, "", st.HealthWarnings(now), health.RecoveryKeyMissing)
+		inspect.PrintAdvice(&out, "", st.Health, health.RecoveryKeyMissing)
 		if c.wantHint == "" && out.Len() > 0 || !strings.Contains(out.String(), c.wantHint) {
 			t.Errorf("%s: got hint %q, want %q", c.name, out.String(), c.wantHint)
 		}

@@ -136,7 +136,7 @@ func printCertificates(out io.Writer, all securityapi.AllCertificates) error {
 				fmt.Fprintf(t, "%s %s\t%s\t%s\tgeneration %d\t%s\n", kind, c.Name, x.Name, date(x.Ends), x.Generation, by)
 			}
 			if c.Certificates == nil {
-				fmt.Fprintf(t, "%s %s\tunknown: it runs an older version, or has not reported yet\t\t\t\n", kind, c.Name)
+				fmt.Fprintf(t, "%s %s\tunknown: it has not reported its certificates\t\t\t\n", kind, c.Name)
 			}
 		}
 	}

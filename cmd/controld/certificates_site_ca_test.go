@@ -26,7 +26,7 @@ func TestStatus_SiteCAWarnings(t *testing.T) {
 	} {
 		site := peer.SiteCertificate{Subject: "CN=Root", Starts: now.AddDate(0, 0, c.left-c.lifetime), Ends: now.AddDate(0, 0, c.left)}
 		st := peer.Status{Ready: true, Leader: "host1", Authorities: peer.AuthoritiesStatus{Ends: now.AddDate(0, 0, c.caLeft), SiteCertificate: site}}
-		if got := fmt.Sprint(inspect.StatusError(st)); !strings.Contains(got, c.want) {
+		if got := fmt.Sprint(inspect.StatusError(withWarnings(st))); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s, want %q", c, got, c.want)
 		}
 	}

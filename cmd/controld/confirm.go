@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -15,21 +14,12 @@ import (
 // confirmAndSend sends a disruptive request once it is confirmed, and reports whether the daemon made the change. For
 // the preview, it sends the same request as a dry run.
 func confirmAndSend(c *cobra.Command, plan cli.Plan, send func(context.Context) error) (sent bool, err error) {
-	plan.Preview = func(io.Writer) error { return sendDryRun(c, send) }
+	plan.Preview = func(io.Writer) error { return send(hostapi.WithDryRun(c.Context())) }
 	if proceed, err := cli.Confirm(c, plan); !proceed {
 		return false, err
 	}
 	err = send(c.Context())
 	return err == nil, err
-}
-
-// sendDryRun has the daemon validate a request. A daemon without dry runs fails --dry-run, but does not prevent a prompt.
-func sendDryRun(c *cobra.Command, send func(context.Context) error) error {
-	err := send(hostapi.WithDryRun(c.Context()))
-	if errors.Is(err, hostapi.ErrUnsupported) {
-		return cli.PreviewUnavailable(errors.New("the running controld is too old for a dry run, which needs an upgraded peer"))
-	}
-	return err
 }
 
 // confirmAndEnroll runs a function of package enroll, which prints its own plan and stops there unless it is confirmed.

@@ -30,11 +30,11 @@ import (
 
 // fakeDaemon records whether it gets a changing request. By default it fails most changes, so that a command ends there.
 type fakeDaemon struct {
-	earlierRelease, acceptsChanges, failsPreviews bool
-	plan                                          upgrade.Plan
-	dnsSettings                                   string
-	changed                                       atomic.Bool
-	handler                                       http.Handler // If set, it answers all requests.
+	acceptsChanges, failsPreviews bool
+	plan                          upgrade.Plan
+	dnsSettings                   string
+	changed                       atomic.Bool
+	handler                       http.Handler // If set, it answers all requests.
 }
 
 const heldNamespace = `{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "labels": {"tripod.dev/import": "held"}, "annotations": {"tripod.dev/import-held-count": "0"}}}`
@@ -56,11 +56,7 @@ const shopClaimsPath = "/api/v1/namespaces/shop/persistentvolumeclaims"
 
 func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path, dryRun := strings.CutPrefix(r.URL.Path, "/dry-run")
-	if dryRun && d.earlierRelease {
-		http.NotFound(w, r)
-		return
-	}
-	// These routes have had the field since their first release.
+	// These routes take a dry run as a field of the request.
 	if slices.Contains([]string{securityapi.HardenRoute.Path, powerapi.PoweroffPath, readdressapi.ReaddressPath}, path) {
 		var request struct{ DryRun bool }
 		dryRun = json.NewDecoder(r.Body).Decode(&request) == nil && request.DryRun
@@ -171,15 +167,13 @@ func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
 			{flags: "--dry-run --yes"},
 			{wantChange: !slices.Contains(refuseInScripts, name)},
 		} {
-			for _, earlier := range []bool{false, true} {
-				daemon := &fakeDaemon{earlierRelease: earlier}
-				got := daemon.run(t, name+" "+arguments[name]+" "+tc.flags, tc.typed)
-				if daemon.changed.Load() != tc.wantChange || got.Asked() != tc.wantAsked {
-					t.Errorf("%s, earlier release %t: got change %t and %+v, want %+v", name, earlier, daemon.changed.Load(), got, tc)
-				}
-				if wantSuccess := tc.flags != ""; !tc.wantChange && !earlier && (got.Err == nil) != wantSuccess {
-					t.Errorf("%s, %+v: got %v, want success %t", name, tc, got.Err, wantSuccess)
-				}
+			daemon := &fakeDaemon{}
+			got := daemon.run(t, name+" "+arguments[name]+" "+tc.flags, tc.typed)
+			if daemon.changed.Load() != tc.wantChange || got.Asked() != tc.wantAsked {
+				t.Errorf("%s: got change %t and %+v, want %+v", name, daemon.changed.Load(), got, tc)
+			}
+			if wantSuccess := tc.flags != ""; !tc.wantChange && (got.Err == nil) != wantSuccess {
+				t.Errorf("%s, %+v: got %v, want success %t", name, tc, got.Err, wantSuccess)
 			}
 		}
 	}
@@ -193,13 +187,6 @@ func writeCertificate(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return path
-}
-
-func TestDryRun_FailsIfTheDaemonCannotValidate(t *testing.T) {
-	got := (&fakeDaemon{earlierRelease: true}).run(t, "networks add ipv6 --dry-run", "")
-	if got.Err == nil || !strings.Contains(got.Err.Error(), "too old") {
-		t.Errorf("got %+v, want an error about the daemon's release", got)
-	}
 }
 
 func TestUnavailablePreview_FailsOnlyTheDryRun(t *testing.T) {

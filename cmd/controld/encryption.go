@@ -66,9 +66,6 @@ func printSecretEncryption(out io.Writer, status securityapi.SecretEncryption) e
 		printf("%s\t%s\t%d\t%s\n", key.Name, key.Created.Format(time.DateOnly), status.Counts.ByClusterKey[key.Name], state)
 	}
 	operatorKeys := status.Counts.ByProviderKey
-	if len(operatorKeys) == 0 { // A daemon of an earlier release counts only by provider.
-		operatorKeys = status.Counts.ByProvider
-	}
 	for _, key := range slices.Sorted(maps.Keys(operatorKeys)) {
 		printf("%s\t-\t%d\tfrom encryptionConfig\n", key, operatorKeys[key])
 	}

@@ -164,7 +164,7 @@ joins with it. That host can still resume an interrupted join.`,
 			}
 			switch output {
 			case "apt":
-				t, err := createToken(c.Context(), membershipapi.TokenRequest{Role: pki.RoleNode, TTL: ttl})
+				t, err := membershipapi.NewClient(admin).Token(c.Context(), membershipapi.TokenRequest{Role: pki.RoleNode, TTL: ttl})
 				if err == nil && t.Apt == "" {
 					err = errors.New("the supply has no packages: add a bundle with `controld supply add`")
 				}
@@ -176,7 +176,7 @@ joins with it. That host can still resume an interrupted join.`,
 				if len(roles) != 1 {
 					return errors.New("-o token needs --role peer or --role node")
 				}
-				t, err := createToken(c.Context(), membershipapi.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true, SingleUse: singleUse})
+				t, err := membershipapi.NewClient(admin).Token(c.Context(), membershipapi.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true, SingleUse: singleUse})
 				if err != nil {
 					return err
 				}
@@ -195,14 +195,6 @@ joins with it. That host can still resume an interrupted join.`,
 	return c
 }
 
-func createToken(ctx context.Context, request membershipapi.TokenRequest) (membershipapi.TokenResponse, error) {
-	token, err := membershipapi.NewClient(admin).Token(ctx, request)
-	if err == nil && request.SingleUse && !token.SingleUse {
-		err = errors.New("the running controld is too old for --single-use: finish the upgrade, and run `controld harden`")
-	}
-	return token, err
-}
-
 func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl time.Duration) error {
 	return printJoinCommands(ctx, c, roles, membershipapi.TokenRequest{TTL: ttl})
 }
@@ -213,7 +205,7 @@ func createJoinTokens(ctx context.Context, roles []pki.Role, request membershipa
 	for i, r := range roles {
 		var err error
 		request.Role, request.SkipApt = r, i != len(roles)-1
-		if tokens[r], err = createToken(ctx, request); err != nil {
+		if tokens[r], err = membershipapi.NewClient(admin).Token(ctx, request); err != nil {
 			return nil, err
 		}
 	}

@@ -33,10 +33,7 @@ Use --dry-run first to list the workloads that it affects.
 
 The peers restart one at a time, and then every noded restarts. Pods keep
 running. If the command is interrupted, the change continues; run it again to
-watch the progress.
-
-A hardened cluster cannot be rolled back to a release without this command,
-except by restoring an earlier snapshot.`,
+watch the progress.`,
 		Example: `  controld harden
   controld harden --profile cis --dry-run
   controld harden --profile cis --tls-min-version 1.3`,

@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
-const standardProfileEffects = `  Secrets are encrypted at rest, and a rollback to an earlier release needs a restore.
+const standardProfileEffects = `  Secrets are encrypted at rest.
   Profiling endpoints and TLS ciphers without authenticated encryption are turned off.
   New pod tokens expire after an hour, so applications must reread their token file.
   Controllers act under their own identities, and existing peer tokens stop working.

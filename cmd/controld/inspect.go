@@ -39,10 +39,8 @@ func (s localSource) Status(ctx context.Context) (peer.Status, error) {
 	if err != nil {
 		return st, err
 	}
-	now := time.Now()
-	st.Health = st.HealthWarnings(now)
 	// The daemon cannot read the admin kubeconfig.
-	if err := adminKubeconfigWarning(now); err != nil {
+	if err := adminKubeconfigWarning(time.Now()); err != nil {
 		st.Health = append(st.Health, health.New(health.AdminKubeconfigExpiring, st.Name, err.Error()))
 	}
 	return st, nil

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +20,7 @@ func TestStatus_NoRecoveryKeyHintWhileWaiting(t *testing.T) {
 	for ready, wantHint := range map[bool]bool{true: true, false: false} {
 		st.Ready = ready
 		var out strings.Builder
-		if err := inspect.PrintStatus(&out, st); err != nil {
+		if err := inspect.PrintStatus(&out, withWarnings(st)); err != nil {
 			t.Fatal(err)
 		}
 		if strings.Contains(out.String(), "recovery key") != wantHint {
@@ -38,18 +39,18 @@ func TestStatus_WarnsOfNodePressure(t *testing.T) {
 	}}
 	before := len(problemMessages(peer.Status{Ready: true, Leader: "host1"}))
 	w := problemMessages(st)
-	if len(w) != before+1 || !strings.Contains(inspect.StatusError(st).Error(), "node b has DiskPressure (1 MiB free)") {
+	if len(w) != before+1 || !strings.Contains(inspect.StatusError(withWarnings(st)).Error(), "node b has DiskPressure (1 MiB free)") {
 		t.Errorf("got %v, want one more warning, about DiskPressure on node b", w)
 	}
 	var out strings.Builder
-	if err := inspect.PrintStatus(&out, st); err != nil || !strings.Contains(out.String(), "KubeletReady, DiskPressure") {
+	if err := inspect.PrintStatus(&out, withWarnings(st)); err != nil || !strings.Contains(out.String(), "KubeletReady, DiskPressure") {
 		t.Errorf("got %s, %v, want DiskPressure among the reasons", out.String(), err)
 	}
 }
 
 func TestStatus_WarnsOfUnreachableNode(t *testing.T) {
 	st := peer.Status{Nodes: []peer.NodeStatus{{Name: "a", Ready: "True", Unreachable: "192.0.2.1:10250: i/o timeout"}}}
-	if got := inspect.StatusError(st).Error(); !strings.Contains(got, "no peer can reach node a (192.0.2.1:10250") {
+	if got := inspect.StatusError(withWarnings(st)).Error(); !strings.Contains(got, "no peer can reach node a (192.0.2.1:10250") {
 		t.Errorf("got %s, want a warning about node a", got)
 	}
 }
@@ -58,7 +59,7 @@ func TestStatus_NotesEvenNumberOfVoters(t *testing.T) {
 	st := peer.Status{Peers: []peer.PeerStatus{{Name: "learner"}}}
 	for voters, want := range []bool{false, false, true, false, true} {
 		var out strings.Builder
-		if err := inspect.PrintStatus(&out, st); err != nil || strings.Contains(out.String(), "odd number") != want {
+		if err := inspect.PrintStatus(&out, withWarnings(st)); err != nil || strings.Contains(out.String(), "odd number") != want {
 			t.Errorf("%d voters: got %s, %v; want the note %t", voters, &out, err, want)
 		}
 		st.Peers = append(st.Peers, peer.PeerStatus{Voter: true})
@@ -78,8 +79,14 @@ func TestStatus_ListsOperations(t *testing.T) {
 	}
 }
 
+// withWarnings adds the warnings that the daemon derives from the other fields.
+func withWarnings(st peer.Status) peer.Status {
+	st.Health = slices.Concat(st.Health, st.BasicWarnings(), st.DetailedWarnings(time.Now()))
+	return st
+}
+
 func problemMessages(st peer.Status) []string {
-	return health.Messages(health.Problems(st.HealthWarnings(time.Now())))
+	return health.Messages(health.Problems(withWarnings(st).Health))
 }
 
 func TestStatus_ExitCodeFollowsTheWarnings(t *testing.T) {

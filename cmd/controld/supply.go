@@ -80,7 +80,7 @@ one suite only, and '*/SUITE' removes all packages of a suite.`,
 			plan := cli.Plan{
 				Effects: "Hosts can no longer pull or install the removed items.",
 				Preview: func(out io.Writer) error {
-					return sendDryRun(c, func(ctx context.Context) error { return remove(ctx, out, "would remove") })
+					return remove(hostapi.WithDryRun(c.Context()), out, "would remove")
 				},
 			}
 			if proceed, err := cli.Confirm(c, plan); !proceed {

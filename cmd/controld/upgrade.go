@@ -50,7 +50,7 @@ func confirmAndWatchUpgrade[Request any](c *cobra.Command, route hostapi.Route[R
 		}
 		return cli.PrintPreview(c, upgrade.Progress(p), func(w io.Writer) error { return printUpgradePlan(w, p.Plan) })
 	}
-	if proceed, err := cli.Confirm(c, cli.Plan{Effects: effects, Preview: func(io.Writer) error { return sendDryRun(c, preview) }}); !proceed {
+	if proceed, err := cli.Confirm(c, cli.Plan{Effects: effects, Preview: func(io.Writer) error { return preview(hostapi.WithDryRun(c.Context())) }}); !proceed {
 		return err
 	}
 	return sendAndWatchUpgrade(c, route, request)

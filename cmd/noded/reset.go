@@ -70,7 +70,7 @@ func resetCommand(load func() (config.Config, error)) *cobra.Command {
 			plan := cli.Plan{
 				Effects: what,
 				Preview: func(io.Writer) error { return daemon.CheckFencingReset() },
-				Unattended: func() error { // Scripts for earlier releases may send the answer through a pipe.
+				Unattended: func() error { // A script may send the answer through a pipe.
 					if !cli.Ask(cmd, cmd.OutOrStdout(), what+" Continue?") {
 						return cli.ErrDeclined
 					}

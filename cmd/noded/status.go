@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
 	"strings"
 	"time"
 
@@ -39,12 +38,12 @@ Exit codes:
 			if err != nil && !errors.Is(err, fs.ErrPermission) && !daemon.IsNotRunning(err) {
 				return fmt.Errorf("noded is running, but its state is unknown: %w: try again, and see `journalctl -u noded`", err)
 			}
-			var causes []string
 			if err != nil {
+				var causes []string
 				s, causes = offline(load, err)
+				s.Health = append(health.FromMessages(health.NodedNotRunning, s.Node, causes...), s.CertificateProblems(time.Now())...)
 			}
-			s.Health = slices.Insert(s.HealthWarnings(time.Now()), 0, health.FromMessages(health.NodedNotRunning, s.Node, causes...)...)
-			problems := s.Problems(time.Now())
+			problems := s.Problems()
 			result := struct {
 				daemon.Status
 				Problems []string `json:"problems"`

@@ -88,7 +88,7 @@ func readResponse(node string, r rest.Result) ([]byte, error) {
 	}
 	var api apierrors.APIStatus
 	if errors.As(err, &api) && api.Status().Code == http.StatusNotFound {
-		return nil, status.Errorf(codes.Unimplemented, "node %s does not serve local volumes: its noded is older than this control plane, or the node is gone", node)
+		return nil, status.Errorf(codes.Unimplemented, "node %s does not serve local volumes: it does not run noded, or it is gone", node)
 	}
 	var proxyErr metav1.Status
 	if json.Unmarshal(raw, &proxyErr) == nil && proxyErr.Message != "" {

@@ -59,7 +59,7 @@ func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 	defer cancel()
 	all, err := c.nodeClient.Volumes(callCtx, node.Name)
 	if status.Code(err) == codes.Unimplemented {
-		return nil // the node runs an older release
+		return nil // The node runs kubelet, or is gone.
 	}
 	if err != nil {
 		return err

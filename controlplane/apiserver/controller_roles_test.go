@@ -45,7 +45,7 @@ var declaredCalls = map[string][]string{
 		"get,list,watch,create,update network.tripod.dev addresspools", "update network.tripod.dev addresspools/status",
 	},
 	"machinepower": {
-		"get,create,update apiextensions.k8s.io customresourcedefinitions", "create core nodes/proxy",
+		"get,create,update apiextensions.k8s.io customresourcedefinitions",
 		"get,list,watch tripod.dev machines", "update tripod.dev machines/status",
 	},
 	"namespace":     {"list,delete,deletecollection * *"},

@@ -27,7 +27,7 @@ import (
 )
 
 // metricsAPI serves metrics.k8s.io as a built-in group without an APIService. With an APIService, Helm would refuse to
-// install metrics-server, whose APIService has the same name, and peers of the first release would delete it.
+// install metrics-server, whose APIService has the same name.
 // metricsapi_discovery.go does the work of the APIService, and handles one that someone else creates.
 type metricsAPI struct {
 	scheme *runtime.Scheme

@@ -24,8 +24,7 @@ const peerUserPrefix = "system:tripod:peer:"
 type peerUser struct{ user.DefaultInfo }
 
 // IsPeer reports whether a request that has passed the API server's authentication was made with a peer's Raft
-// certificate. No Kubernetes API signs with that CA. Peers of earlier releases do not present this certificate, so
-// require it only in a hardened cluster.
+// certificate. No Kubernetes API signs with that CA.
 func IsPeer(r *http.Request) bool {
 	u, _ := request.UserFrom(r.Context())
 	_, ok := u.(*peerUser)

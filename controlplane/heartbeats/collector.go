@@ -115,7 +115,7 @@ func (c *Collector) fetch(ctx context.Context, base string, p *remotePeer) {
 	if errors.Is(err, hostapi.ErrUnreachable) {
 		return
 	}
-	// A peer that answers late or with an error, as an earlier release does, may have nodes that the leader cannot see.
+	// A peer that answers late or with an error may have nodes that the leader cannot see.
 	p.unansweredSince, p.impairedAt = time.Time{}, now
 	if err == nil {
 		p.ages, p.receivedAt = got.HeartbeatAges, now

@@ -72,7 +72,7 @@ func TestRefresh_ReportsImpairedPeers(t *testing.T) {
 		"stalled leader":   {func(c *Collector, _ *fakePeer) { c.Local = NewRecorder() }, true, true},
 		"stalled follower": {func(_ *Collector, p *fakePeer) { p.handler = NewRecorder().Routes()[0] }, true, true},
 		"slow follower":    {func(_ *Collector, p *fakePeer) { p.delay = 10 * time.Second }, true, true},
-		"earlier release":  {func(_ *Collector, p *fakePeer) { p.handler = http.NotFoundHandler() }, true, true},
+		"error response":   {func(_ *Collector, p *fakePeer) { p.handler = http.NotFoundHandler() }, true, true},
 		"dead follower":    {func(_ *Collector, p *fakePeer) { p.delay = time.Hour }, true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {

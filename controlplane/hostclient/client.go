@@ -59,7 +59,9 @@ func (t target) Send(route hostapi.Spec, r *http.Request) (*http.Response, error
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", hostapi.ErrUnreachable, err)
 	}
-	if lacksOperationsRoutes(route, response) {
+	// kubelet asks the API server about the operations certificate, which has no permissions. For that reason, no
+	// operations route of noded may respond with status 403.
+	if isOperationsRoute(route) && response.StatusCode == http.StatusForbidden {
 		_ = response.Body.Close()
 		return nil, hostapi.ErrUnsupported
 	}

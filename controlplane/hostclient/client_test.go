@@ -89,7 +89,7 @@ func TestClient_NodeResponses(t *testing.T) {
 		t.Errorf("got %q, %v, want the request's body", got, err)
 	}
 	if _, err := hostapi.Call(t.Context(), client.Target(node), echoRoute[string](403), ""); !errors.Is(err, hostapi.ErrUnsupported) {
-		t.Errorf("got %v from an earlier release, want ErrUnsupported", err)
+		t.Errorf("got %v from kubelet, want ErrUnsupported", err)
 	}
 	for _, code := range []int{302, 503} {
 		var status *hostapi.StatusError

@@ -20,20 +20,15 @@ func newPeerClient(dir pki.Dir, maxSilence time.Duration) *http.Client {
 	return &http.Client{Transport: &http.Transport{DialTLSContext: dial, IdleConnTimeout: 10 * time.Second}}
 }
 
-// dialPeer connects to another peer's API with this peer's Raft certificate. A peer of an earlier release does not
-// name the peer CA in the handshake, so crypto/tls presents the kubelet client certificate to it instead.
+// dialPeer connects to another peer's API with this peer's Raft certificate.
 func dialPeer(ctx context.Context, dir pki.Dir, network, address string, maxSilence time.Duration) (net.Conn, error) {
 	ca, err := dir.Authority()
 	if err != nil {
 		return nil, err
 	}
-	var own []tls.Certificate
-	for _, files := range []pki.Files{dir.Peer(), dir.KubeletClient()} {
-		pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-		if err != nil {
-			return nil, err
-		}
-		own = append(own, pair)
+	own, err := tls.LoadX509KeyPair(dir.Peer().Cert, dir.Peer().Key)
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -41,7 +36,8 @@ func dialPeer(ctx context.Context, dir pki.Dir, network, address string, maxSile
 	if err != nil {
 		return nil, err
 	}
-	c := tls.Client(idleTimeoutConn{raw, maxSilence}, &tls.Config{RootCAs: ca.Pool(), ServerName: pki.ServerName, Certificates: own, MinVersion: tls.VersionTLS12})
+	config := &tls.Config{RootCAs: ca.Pool(), ServerName: pki.ServerName, Certificates: []tls.Certificate{own}, MinVersion: tls.VersionTLS12}
+	c := tls.Client(idleTimeoutConn{raw, maxSilence}, config)
 	if err := c.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, raw.Close())
 	}

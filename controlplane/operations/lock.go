@@ -64,7 +64,7 @@ func (r *Registry) release(ctx context.Context, lock records.Version) error {
 	return r.Records.Write(ctx, map[string]any{lock.Key: holder{Format: lockFormat}}, lock)
 }
 
-// Run releases void and expired locks until ctx ends. Every peer runs it, because the leader may run an earlier release.
+// Run releases void and expired locks until ctx ends. Every peer runs it.
 func (r *Registry) Run(ctx context.Context) error {
 	var watching sync.WaitGroup
 	watching.Go(func() { r.watchLock(ctx, admissionKey, admissionExpiry) })

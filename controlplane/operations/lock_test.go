@@ -68,7 +68,7 @@ func TestLock_SecondPeerWaitsWhileTheLockIsValid(t *testing.T) {
 		"the holder is down":               {func(f *fixture) { f.peers[0].Reachable = false }, held},
 		"the holder's kind is unknown":     {func(f *fixture) { f.Sources = nil }, held},
 		"the holder is ready":              {func(f *fixture) { f.steps = nil }, ""},
-		"an earlier release has moved on":  {func(f *fixture) { f.steps = []string{"later"} }, ""},
+		"the operation has moved on":       {func(f *fixture) { f.steps = []string{"later"} }, ""},
 		"the holder was removed":           {func(f *fixture) { f.peers = f.peers[1:] }, ""},
 		"the cluster was restored":         {func(f *fixture) { f.cluster++ }, ""},
 		"the second peer is down already":  {func(f *fixture) { f.peers[1].Reachable, f.peers[1].LastContact = false, time.Now().Add(-time.Minute) }, ""},

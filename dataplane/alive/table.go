@@ -23,7 +23,7 @@ const (
 	// ping, so this limits the dials too.
 	maxProbesPerRound = 512
 	// bootRecheckInterval is how often an unmonitored host is pinged and dialed while only its kernel answers. Its monitors
-	// send a hint when its noded does, unless they run an earlier release.
+	// send a hint when its noded does, but a hint can be lost.
 	bootRecheckInterval = 5 * time.Second
 	// recheckInterval is how often an unmonitored host is pinged while it is silent or has never answered.
 	recheckInterval = time.Minute

@@ -16,7 +16,7 @@
 // socket in netlink.go, because the netlink libraries spend more time on a request than the kernel does.
 //
 // Each Service address is an address of the device, although the kernel needs quadratic time to add them. A local route
-// for each Service range would be cheaper, but an earlier release would not remove it after a rollback, and the node's
+// for each Service range would be cheaper, but 0.2.0 would not remove it after a rollback, and the node's
 // own daemons would then answer on every unused address of the range.
 //
 // Two limits: while the scheduler of a virtual server is changed, the kernel (ip_vs_edit_service) has none for it for a

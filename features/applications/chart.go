@@ -68,9 +68,6 @@ type Hook struct {
 
 // Document returns the chart as one object for Format.
 func (c Chart) Document() (*unstructured.Unstructured, error) {
-	if len(c.Generated) > 0 {
-		c.UpgradeError = cmp.Or(c.UpgradeError, needsGeneratedValues)
-	}
 	text, err := json.Marshal(map[string]any{"apiVersion": chartAPIVersion, "kind": chartKind, "metadata": map[string]any{"name": c.Release}, "spec": c})
 	if err != nil {
 		return nil, err

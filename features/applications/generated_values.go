@@ -10,8 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 )
 
-// needsGeneratedValues is stored as the UpgradeError of a chart with generated values. Only a controld that would
-// replace them takes it for an error.
+// needsGeneratedValues is the UpgradeError that packages of 0.2.0 have for a chart with generated values. It is no error.
 const needsGeneratedValues = "this controld would replace the chart's generated passwords and keys: upgrade controld on all peers first"
 
 func (c *Chart) generatedValues() (values generatedvalues.Values) {

@@ -29,7 +29,7 @@ func Format(objects []*unstructured.Unstructured) (text []byte, err error) {
 	return text, nil
 }
 
-// The version of a package is a comment among the first lines of its manifests, which earlier releases ignore.
+// The version of a package is a comment among the first lines of its manifests.
 var versionComment = regexp.MustCompile(`^(?:#.*\n)*?# Package version: ([!-~]+)\r?\n`)
 
 // maxHeaderBytes is the number of bytes that are searched for the version comment.

@@ -107,7 +107,7 @@ func (s *wakeOnLANSession) shutDown(ctx context.Context) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, hostapi.ErrUnsupported):
-		return fmt.Errorf("%w: noded on %s is too old to shut its host down; upgrade it", bmc.ErrRejected, s.node.Name)
+		return fmt.Errorf("%w: %s does not run noded, which a shutdown without a BMC needs", bmc.ErrRejected, s.node.Name)
 	case responded && status.Code/100 == 4:
 		return fmt.Errorf("%w by noded on %s: %.300q", bmc.ErrRejected, s.node.Name, status.Message)
 	}

@@ -69,8 +69,7 @@ func Open[Request, Response any](ctx context.Context, target Target, route Route
 }
 
 func (route Route[Request, Response]) encode(ctx context.Context, request Request) (*http.Request, error) {
-	// Earlier releases reject some POST requests that lack the empty JSON object.
-	if _, empty := any(request).(None); hasJSONBody[Request]() || empty && route.Method == http.MethodPost {
+	if hasJSONBody[Request]() {
 		body, err := json.Marshal(request)
 		if err != nil {
 			return nil, err

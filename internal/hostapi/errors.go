@@ -10,8 +10,8 @@ import (
 )
 
 var (
-	// ErrUnsupported means that the host does not have the route.
-	ErrUnsupported = errors.New("the host runs an earlier release without this feature")
+	// ErrUnsupported means that the host does not have the route, because it runs kubelet or the route is newer than its daemon.
+	ErrUnsupported = errors.New("the host's daemon does not have this feature")
 	// ErrUnreachable means that no response arrived. The host may still have received the request.
 	ErrUnreachable = errors.New("the host did not respond")
 )

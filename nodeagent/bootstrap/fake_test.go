@@ -28,6 +28,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/scheme"
 
+	"github.com/tripod-cluster/tripod/api/networks"
+	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -53,7 +55,7 @@ type fakeAPI struct {
 	slices      []discoveryv1.EndpointSlice
 	lastUser    string
 	observe     func(*http.Request) // sees each authenticated request; may be nil
-	trust       *pki.Trust          // nil: a cluster of an older version
+	trust       *pki.Trust          // nil: the request for the bundle fails
 }
 
 func newFakeAPI(t *testing.T) *fakeAPI {
@@ -172,6 +174,10 @@ func (f *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		f.answer(w, http.StatusOK, c)
+	case p == networks.Path:
+		f.answer(w, http.StatusOK, networks.Default(networks.IPv4))
+	case p == security.Path:
+		f.answer(w, http.StatusOK, security.NewRecord(security.Settings{}))
 	case p == "/version":
 		_, _ = w.Write([]byte(`{"gitVersion": "v` + (kubeversion.Built + f.minorsAhead).String() + `.0"}`))
 	case strings.HasPrefix(p, "/api/v1/nodes/"):

@@ -391,12 +391,11 @@ func (j *joiner) enroll(ctx context.Context) error {
 	}
 	known := j.learnPeers(ctx, node)
 	nets, err := AskNetworks(ctx, node.CoreV1().RESTClient())
-	told := err == nil
-	if !told && !errors.Is(err, ErrNetworksUnsupported) {
+	if err != nil {
 		return fmt.Errorf("%w: run the same command again", err)
 	}
 	settings, err := FetchSecurity(ctx, node.CoreV1().RESTClient())
-	if err != nil && !errors.Is(err, ErrSecurityUnsupported) {
+	if err != nil && !errors.Is(err, errSecurityDenied) {
 		return fmt.Errorf("%w: run the same command again", err)
 	}
 	if err := j.checkHost(ctx, Cluster{Peers: known, Networks: nets}); err != nil {
@@ -443,10 +442,8 @@ func (j *joiner) enroll(ctx context.Context) error {
 	if err := errors.Join(set.Update(known), set.Save()); err != nil {
 		return err
 	}
-	if told {
-		if err := j.paths.SaveNetworks(nets); err != nil {
-			return err
-		}
+	if err := j.paths.SaveNetworks(nets); err != nil {
+		return err
 	}
 	if err := security.Sync(j.Root, settings.Settings); err != nil {
 		return err

@@ -3,7 +3,6 @@ package bootstrap
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,21 +15,13 @@ import (
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
-// ErrNetworksUnsupported means that the peer runs the first release, which does not serve the cluster's networks.
-var ErrNetworksUnsupported = errors.New("the peer does not serve the cluster's networks")
-
 // AskNetworks fetches the cluster's pod and Service CIDRs with a node's client.
 func AskNetworks(ctx context.Context, c rest.Interface) (networks.Networks, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	b, err := c.Get().AbsPath(networks.Path).DoRaw(ctx)
 	if apierrors.IsForbidden(err) {
-		if first, versionErr := PeerIsFirstRelease(ctx, c); versionErr == nil && !first {
-			return networks.Networks{}, fmt.Errorf("ask for the cluster's networks: %w: check the ClusterRole and ClusterRoleBinding tripod:node-networks", err)
-		}
-	}
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return networks.Networks{}, ErrNetworksUnsupported
+		return networks.Networks{}, fmt.Errorf("ask for the cluster's networks: %w: check the ClusterRole and ClusterRoleBinding tripod:node-networks", err)
 	}
 	return decodeNetworks("ask for the cluster's networks", b, err)
 }

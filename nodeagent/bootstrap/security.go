@@ -12,16 +12,16 @@ import (
 	"github.com/tripod-cluster/tripod/api/security"
 )
 
-// ErrSecurityUnsupported means that the peer runs a release without security settings, or does not let nodes read them.
-var ErrSecurityUnsupported = errors.New("the peer does not serve the cluster's security settings")
+// errSecurityDenied means that nodes lack the role to read the settings, which a webhook can cause before a cluster is hardened.
+var errSecurityDenied = errors.New("the peer does not serve the cluster's security settings")
 
 // FetchSecurity fetches the cluster's security settings with a node's client.
 func FetchSecurity(ctx context.Context, c rest.Interface) (r security.Record, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	b, err := c.Get().AbsPath(security.Path).DoRaw(ctx)
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return r, ErrSecurityUnsupported
+	if apierrors.IsForbidden(err) {
+		return r, errSecurityDenied
 	}
 	if err == nil {
 		r, err = security.Decode(b)

@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
 
-// caBundleRetryDelay is the delay after a failure to get the current CA bundle, or a certificate from its signing CA.
+// caBundleRetryDelay is the delay after a failure to get a certificate from the signing CA of the current bundle.
 const caBundleRetryDelay = time.Minute
 
 // Trust is the node's copy of the cluster's CA bundle. In a CA rotation the old CA cross-signs the new one, so a node
@@ -55,7 +55,7 @@ func (t *Trust) Issuer() *x509.Certificate {
 	return t.issuer
 }
 
-// AskTrust fetches the cluster's CA bundle. An older peer that lacks the endpoint returns NotFound.
+// AskTrust fetches the cluster's CA bundle.
 func AskTrust(ctx context.Context, c rest.Interface) (pki.Trust, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -14,7 +14,7 @@ import (
 )
 
 // RouteProtocol is the protocol number of noded's routes. OVN uses the same number, so iproute2 shows it as "proto 84" or
-// "proto ovn", and the number alone does not make a route ours. It cannot change, because an earlier release must
+// "proto ovn", and the number alone does not make a route ours. It cannot change, because 0.2.0 must
 // recognize the routes after a rollback.
 const RouteProtocol = netlink.RouteProtocol(84)
 

@@ -77,8 +77,9 @@ func (o *FSGroupApplier) belongsToOtherPod(uid, at string) bool {
 	})
 }
 
-// ApplyFSGroup applies the pod's fsGroup to the volume at path as SetVolumeOwnership does, even if other pods use the
-// volume. Files that cannot be changed are reported in an event.
+// ApplyFSGroup applies the pod's fsGroup to the volume at path, honoring fsGroupChangePolicy, even if other pods use the
+// volume. As in kubelet, files that cannot be changed are skipped, because NFS servers squash root by default and a volume
+// may hold read-only directories. They are reported in an event.
 func ApplyFSGroup(v *kind.Volume, path string) error {
 	var w fsGroupWalker
 	err := w.run(path, v.Pod.Spec.SecurityContext)
@@ -86,13 +87,6 @@ func ApplyFSGroup(v *kind.Volume, path string) error {
 		v.Warn("FSGroupNotApplied", fmt.Sprintf("fsGroup %d was not applied to %d files or directories of volume %s, for example: %v", w.group, w.skippedFiles, v.Name, w.firstSkipError))
 	}
 	return err
-}
-
-// SetVolumeOwnership applies a pod's fsGroup to the files below root, honoring fsGroupChangePolicy. As in kubelet,
-// files that cannot be changed are skipped, because NFS servers squash root by default and a volume may hold read-only
-// directories.
-func SetVolumeOwnership(root string, sc *v1.PodSecurityContext) error {
-	return new(fsGroupWalker).run(root, sc)
 }
 
 // fsGroupWalker holds the state of one recursive group change.

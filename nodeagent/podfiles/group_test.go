@@ -63,11 +63,11 @@ func TestSetVolumeOwnership_OnRootMismatchResumesWalk(t *testing.T) {
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 50, Max: limit.Max}); err != nil {
 		t.Fatal(err)
 	}
-	first := SetVolumeOwnership(dir, sc)
+	first := new(fsGroupWalker).run(dir, sc)
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || !errors.Is(first, unix.EMFILE) {
 		t.Fatalf("got %v from the first walk (%v), want EMFILE", first, err)
 	}
-	if err := SetVolumeOwnership(dir, sc); err != nil {
+	if err := new(fsGroupWalker).run(dir, sc); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{dir, deep, deep + "/file"} {

@@ -16,8 +16,7 @@ import (
 // propagation. Its path in the state directory is then a symbolic link. The directory is only ever renamed, which does
 // not affect running containers and keeps the data on the file system that eviction monitors.
 //
-// Earlier releases delete what they find in a kubeletDir, so packaging/deb/noded.postrm renames the directories back
-// before a downgrade.
+// packaging/deb/noded.postrm renames the directories back when the package is removed.
 const (
 	emptyDirPlugin = pluginPrefix + "empty-dir"
 	// podDirLink is a symbolic link from a kubeletDir to the pod's state directory, for noded.postrm.

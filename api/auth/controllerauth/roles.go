@@ -104,7 +104,6 @@ func Roles() []Role {
 			rule("get list watch", "tripod.dev", "machines"),
 			rule("update", "tripod.dev", "machines/status"),
 			rule("get update", core, "nodes"),
-			rule("create", core, "nodes/proxy"), // A leader of release 29571a3 needs it to shut down a host that has no BMC.
 			rule("list", core, "pods"),
 		}, KubeSystem: rules{readBMCPasswords}},
 		{Controller: "nodeipam", KubeSystem: rules{createConfigMaps, rule("get update", core, "configmaps", "kubeadm-config")}},

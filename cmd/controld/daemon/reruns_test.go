@@ -3,7 +3,6 @@ package daemon
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"testing"
 
@@ -82,28 +81,5 @@ func TestRestore_ScheduledPodHasFinishedSince(t *testing.T) {
 		if got := phaseAndNode(t, restored); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
-	}
-}
-
-func TestReportReruns_ListsWorkThatMayBeRepeated(t *testing.T) {
-	s := store.New(store.Options{})
-	putObject(t, s, "Pod", "bound", "", podFieldsJSON("Never", "n1", "Running"))
-	putObject(t, s, "Pod", "server", "", podFieldsJSON("Always", "", "Pending"))
-	putObject(t, s, "Job", "complete", "", `"status":{"conditions":[{"type":"Complete","status":"True"}]}`)
-	putObject(t, s, "Job", "suspended", "", `"spec":{"suspend":true}`)
-	putObject(t, s, "CronJob", "suspended", "", `"spec":{"suspend":true}`)
-	var out strings.Builder
-	if amend.ReportReruns(t.Context(), s, "", &out); out.Len() > 0 {
-		t.Errorf("got %q, want no output when nothing can run again", &out)
-	}
-
-	putObject(t, s, "Pod", "migration", "", podFieldsJSON("Never", "", "Pending"))
-	putObject(t, s, "Job", "import", "", `"spec":{}`)
-	putObject(t, s, "CronJob", "invoices", "", `"spec":{}`)
-	putObject(t, s, "Pod", "damaged", "", "")
-	amend.ReportReruns(t.Context(), s, "", &out)
-	got := slices.DeleteFunc(strings.Fields(out.String()), func(word string) bool { return !strings.Contains(word, "shop/") })
-	if want := []string{"shop/migration", "shop/import", "shop/invoices", "/registry/pods/shop/damaged:"}; !slices.Equal(got, want) {
-		t.Errorf("got the names %q, want %q, in:\n%s", got, want, &out)
 	}
 }

@@ -26,7 +26,7 @@ type Plan struct {
 	// and before a prompt. Its error ends the command, unless it comes from PreviewUnavailable.
 	Preview func(out io.Writer) error
 	// Unattended, if set, is called when there is neither a terminal nor --yes, and refuses the change with an error.
-	// By default the change proceeds, because scripts for earlier releases do not pass --yes.
+	// By default the change proceeds, because scripts need not pass --yes.
 	Unattended func() error
 }
 

@@ -53,7 +53,7 @@ Exit codes:
 
 // StatusError returns the problems in st with the exit code for them, or nil if there are none.
 func StatusError(st peer.Status) error {
-	problems := health.Problems(st.HealthWarnings(time.Now()))
+	problems := health.Problems(st.Health)
 	if st.Ready && len(problems) == 0 {
 		return nil
 	}
@@ -102,14 +102,13 @@ func PrintStatus(out io.Writer, st peer.Status) error {
 	if err := PrintPeers(out, st.Peers); err != nil {
 		return err
 	}
-	warnings := st.HealthWarnings(time.Now())
-	PrintAdvice(out, "note: ", warnings, health.EvenVoterCount)
+	PrintAdvice(out, "note: ", st.Health, health.EvenVoterCount)
 	printSnapshots(out, st.Snapshots)
 	printBackup(out, st.Backup, time.Now())
 	if s := st.Supply; s != nil && s.Packages+s.Images > 0 {
 		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", cli.Plural(s.Packages, "package"), cli.Plural(s.Images, "image"), cli.Mebibytes(s.Used), cli.Mebibytes(s.Room))
 	}
-	PrintAdvice(out, "note: ", warnings, health.VersionMismatch)
+	PrintAdvice(out, "note: ", st.Health, health.VersionMismatch)
 	if st.Encryption != nil {
 		for _, r := range st.Encryption.Rules {
 			fmt.Fprintf(out, "encrypted at rest: %s\n", r)
@@ -120,13 +119,13 @@ func PrintStatus(out io.Writer, st peer.Status) error {
 		fmt.Fprintf(out, "operation: %s\n", o)
 	}
 	printRestores(out, st)
-	PrintAdvice(out, "note: ", warnings, health.TimeNoSource)
+	PrintAdvice(out, "note: ", st.Health, health.TimeNoSource)
 	if !slices.ContainsFunc(st.Operations, func(o operation.Status) bool { return o.Kind == operation.Readdress }) {
-		PrintAdvice(out, "note: ", warnings, health.ReaddressPlanned)
+		PrintAdvice(out, "note: ", st.Health, health.ReaddressPlanned)
 	}
-	PrintAdvice(out, "note: ", warnings, health.PodsNotRunning)
+	PrintAdvice(out, "note: ", st.Health, health.PodsNotRunning)
 	printHostLossWarnings(out, st.HostLoss)
-	PrintAdvice(out, "", warnings, health.RecoveryKeyMissing)
+	PrintAdvice(out, "", st.Health, health.RecoveryKeyMissing)
 	t := cli.NewTable(out)
 	fmt.Fprintln(t, "\nNODE\tADDRESS\tREADY\tREASON")
 	for _, n := range st.Nodes {

@@ -1,7 +1,6 @@
 package kubectlplugin
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -54,11 +53,11 @@ clusters: [{name: test, cluster: {server: %q}}]`
 	return out.String(), err
 }
 
-func TestStatus_ExplainsAnOlderServer(t *testing.T) {
-	for _, code := range []int{http.StatusNotFound, http.StatusForbidden} {
+func TestStatus_ExplainsARefusal(t *testing.T) {
+	for code, want := range map[int]string{http.StatusNotFound: errUnsupported.Error(), http.StatusForbidden: inspectapi.ViewerRole} {
 		_, err := runAgainst(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }, "status")
-		if !errors.Is(err, errUnsupported) {
-			t.Errorf("status %d: got %v, want %v", code, err, errUnsupported)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("status %d: got %v, want %q", code, err, want)
 		}
 	}
 }

@@ -32,9 +32,8 @@ type apiSource struct{ kubeconfig clientcmd.ClientConfig }
 func (s apiSource) Status(ctx context.Context) (peer.Status, error) {
 	status, err := hostapi.Call(ctx, s, inspectapi.StatusRoute, hostapi.None{})
 	if err != nil {
-		return peer.Status{}, s.explainError(ctx, err)
+		return peer.Status{}, explainError(err)
 	}
-	status.Health = status.HealthWarnings(time.Now())
 	return status, nil
 }
 
@@ -43,12 +42,12 @@ func (s apiSource) Why(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
 	if hasStatus(err, http.StatusForbidden) {
 		why, err = hostapi.Call(ctx, s, inspectapi.NamespacedWhyRoute, q)
 	}
-	return why, s.explainError(ctx, err)
+	return why, explainError(err)
 }
 
 func (s apiSource) Whatif(ctx context.Context, q report.Query) (report.Report, error) {
 	page, err := hostapi.Call(ctx, s, inspectapi.WhatifRoute, q)
-	return page, s.explainError(ctx, err)
+	return page, explainError(err)
 }
 
 func (s apiSource) HostLossWarnings(ctx context.Context) (report.Warnings, error) {
@@ -57,7 +56,7 @@ func (s apiSource) HostLossWarnings(ctx context.Context) (report.Warnings, error
 
 func (s apiSource) Report(ctx context.Context) ([]byte, error) {
 	page, err := hostapi.Call(ctx, s, inspectapi.ReportRoute, hostapi.None{})
-	return page.HTML, s.explainError(ctx, err)
+	return page.HTML, explainError(err)
 }
 
 func (s apiSource) DefaultNamespace() (string, error) {
@@ -104,7 +103,7 @@ func (s apiSource) Send(route hostapi.Spec, r *http.Request) (*http.Response, er
 }
 
 // explainError adds the next step to an error.
-func (s apiSource) explainError(ctx context.Context, err error) error {
+func explainError(err error) error {
 	switch {
 	case errors.Is(err, hostapi.ErrUnsupported):
 		return errUnsupported
@@ -114,13 +113,6 @@ func (s apiSource) explainError(ctx context.Context, err error) error {
 		return errors.New("the server rejected the credentials: log in again, or renew the kubeconfig")
 	case !hasStatus(err, http.StatusForbidden):
 		return err
-	}
-	// An earlier release also refuses a path that it does not have. A current one answers an empty query with status 400.
-	switch _, probeErr := hostapi.Call(ctx, s, inspectapi.NamespacedWhyRoute, peer.WhyQuery{}); {
-	case errors.Is(probeErr, hostapi.ErrUnsupported):
-		return errUnsupported
-	case hasStatus(probeErr, http.StatusForbidden):
-		return fmt.Errorf("%s; either this identity has no access, or %w", statusMessage(err), errUnsupported)
 	}
 	return fmt.Errorf("%s; ask an administrator for the ClusterRole %s", statusMessage(err), inspectapi.ViewerRole)
 }

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/nodefeed"
 	"github.com/tripod-cluster/tripod/features/security/node/certs"
 	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
@@ -95,5 +96,17 @@ func (a *apiClient) watchPeers(changed func()) error {
 }
 
 func (a *apiClient) feature() feature.Feature {
-	return feature.Of(feature.Forever("API peers", func(ctx context.Context) { a.client.Run(ctx, peerCheckPeriod) }))
+	return feature.Feature{
+		Tasks:    []feature.Task{feature.Forever("API peers", func(ctx context.Context) { a.client.Run(ctx, peerCheckPeriod) })},
+		Warnings: a.feedWarnings,
+	}
+}
+
+func (a *apiClient) feedWarnings() []health.Warning {
+	err := a.node.Feed.Denial()
+	if err == nil {
+		return nil
+	}
+	return []health.Warning{health.Newf(health.NodeFeedDenied, a.node.Name,
+		"the peer denies the node feed, so this node receives no changes of the cluster's CAs, networks and settings: %v", err)}
 }

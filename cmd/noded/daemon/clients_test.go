@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
@@ -13,6 +14,10 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
+
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/nodefeed"
+	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
 
 // emptyAPI answers every request in memory with an empty object.
@@ -43,4 +48,16 @@ func TestDedicatedAPIClients_TokenReviewsDoNotDelayLease(t *testing.T) {
 			t.Errorf("a Lease request took %v and got %v, want no wait and no error", time.Since(began), err)
 		}
 	})
+}
+
+func TestAPIClient_WarnsOfADeniedFeed(t *testing.T) {
+	node := &feature.Node{Name: "n1", Feed: nodefeed.NewReceiver(slog.New(slog.DiscardHandler))}
+	warnings := (&apiClient{node: node}).feature().Warnings
+	if got := warnings(); len(got) != 0 {
+		t.Errorf("got %+v before any request, want no warning", got)
+	}
+	err := node.Feed.Follow(t.Context(), clientReturningForbidden(t).CoreV1().RESTClient(), &nodefeed.Position{}, nil)
+	if got := warnings(); err == nil || len(got) != 1 || got[0].Code != health.NodeFeedDenied {
+		t.Errorf("got %+v after the error %v, want the warning %s", got, err, health.NodeFeedDenied)
+	}
 }

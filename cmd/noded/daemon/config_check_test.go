@@ -38,11 +38,11 @@ func TestCheckNextStart_ChangedFile(t *testing.T) {
 		}
 	}
 	s := Status{Running: true, Ready: "True", ServingCert: time.Now().Add(time.Hour), Changed: []string{"maxPods"}}
-	if p := s.Problems(time.Now()); len(p) != 0 {
+	if p := problemsOf(s, time.Now()); len(p) != 0 {
 		t.Errorf("got problems %q, want none for a change that only needs a restart", p)
 	}
 	s.Configuration, s.Absent, s.Pressures = "proxy.mode: x", "forbidden", []string{"DiskPressure: y"}
-	if p := strings.Join(s.Problems(time.Now()), "\n"); strings.Count(p, "\n") != 2 || !strings.Contains(p, "next start") || !strings.Contains(p, "not registered: forbidden") || !strings.Contains(p, "DiskPressure") {
+	if p := strings.Join(problemsOf(s, time.Now()), "\n"); strings.Count(p, "\n") != 2 || !strings.Contains(p, "next start") || !strings.Contains(p, "not registered: forbidden") || !strings.Contains(p, "DiskPressure") {
 		t.Errorf("got %q, want the configuration, registration and pressure problems", p)
 	}
 }

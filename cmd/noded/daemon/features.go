@@ -51,7 +51,6 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.api.feature(),
 		d.supply.Feature(),
 		upgradenode.BlobRelay(d.api.client, d.agent.ImageDirs),
-		legacySettingsFeature(n, d.networks, d.supply),
 		timeSyncFeature(n),
 		checker.feature(),
 		feature.Of(feature.Forever("reload", reload.run)),

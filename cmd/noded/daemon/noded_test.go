@@ -18,14 +18,20 @@ import (
 // TestMain runs the tests in a network namespace of their own.
 func TestMain(m *testing.M) { nettest.Main(m) }
 
+// problemsOf returns the problems that the daemon derives from the fields of s.
+func problemsOf(s Status, now time.Time) []string {
+	s.Health = append(s.runtimeWarnings(), s.componentWarnings(now)...)
+	return s.Problems()
+}
+
 func TestStatus_ListsEveryProblem(t *testing.T) {
 	healthy := Status{Running: true, Joined: true, Ready: "True"}
 	healthy.ServingCert = healthy.ServingCert.AddDate(1, 0, 0)
-	if p := healthy.Problems(time.Time{}); len(p) != 0 {
+	if p := problemsOf(healthy, time.Time{}); len(p) != 0 {
 		t.Errorf("healthy node: got problems %v, want none", p)
 	}
 	bad := Status{Running: true, Ready: "False (NetworkNotReady: x)", Network: "no route", Proxy: "stuck", DNS: "port taken", RuntimeProblem: "gone", SyncLoop: "hangs"}
-	if p := bad.Problems(time.Time{}); len(p) != 7 {
+	if p := problemsOf(bad, time.Time{}); len(p) != 7 {
 		t.Errorf("got %d problems, want 7: %v", len(p), p)
 	}
 }
@@ -33,10 +39,10 @@ func TestStatus_ListsEveryProblem(t *testing.T) {
 func TestStatus_ExpiredCertificates(t *testing.T) {
 	now := time.Date(2027, 6, 1, 0, 0, 0, 0, time.UTC)
 	s := Status{ClientCert: now.Add(time.Hour), ServingCert: now.Add(time.Hour)}
-	if p := s.certificateProblems(now); len(p) != 0 {
+	if p := s.CertificateProblems(now); len(p) != 0 {
 		t.Errorf("valid certificates: got problems %v, want none", p)
 	}
-	p := health.Messages(s.certificateProblems(now.Add(2 * time.Hour)))
+	p := health.Messages(s.CertificateProblems(now.Add(2 * time.Hour)))
 	if len(p) != 2 || !strings.Contains(p[0], "noded join TOKEN@HOST") || !strings.Contains(p[0], "timedatectl") {
 		t.Errorf("got %v, want two problems, with advice to rejoin and to check the clock", p)
 	}

@@ -66,7 +66,7 @@ func notifyStopping() {
 func (h *healthChecker) systemdStatusLine() (line string, healthy bool) {
 	s := h.checkComponents()
 	line = fmt.Sprintf("node %s, %d pods, API %s, proxy mode %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
-	if p := s.Problems(time.Now()); len(p) > 0 {
+	if p := s.Problems(); len(p) > 0 {
 		return line + "; " + p[0], false
 	}
 	return line, true

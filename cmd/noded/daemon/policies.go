@@ -21,7 +21,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/guard"
-	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
@@ -33,8 +32,6 @@ const (
 	feedReconnectDelay = time.Second
 	// policyStreamMinAge is the age from which a stream that the peer ends is reopened without that pause.
 	policyStreamMinAge = 30 * time.Second
-	// feedUnsupportedDelay is the pause after reaching an older peer without a policy feed. The next peer may have one.
-	feedUnsupportedDelay = 15 * time.Second
 	// feedDeniedDelay is the pause after the peer denied access to the policy feed.
 	feedDeniedDelay = 3 * time.Second
 )
@@ -75,30 +72,17 @@ func (p networkPolicyGate) watchPolicyFeed(ctx context.Context, c rest.Interface
 			continue // The stream has probably reached its maximum age. Otherwise the next request fails.
 		}
 		pause := feedReconnectDelay
-		switch older := peerLacksPolicies(ctx, c, err); {
-		case older:
-			p.enforcer.Disconnected(err, true)
-			pause = feedUnsupportedDelay
-		case apierrors.IsForbidden(err):
+		if apierrors.IsForbidden(err) {
 			p.enforcer.Denied(fmt.Errorf("%w: check the ClusterRole and ClusterRoleBinding tripod:node-policies, and any authorization webhook", err))
 			pause = feedDeniedDelay
-		default:
-			p.enforcer.Disconnected(err, false)
+		} else {
+			p.enforcer.Disconnected(err)
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
 	}
-}
-
-// peerLacksPolicies reports whether the feed failed with err because the peer's release has no network policies.
-func peerLacksPolicies(ctx context.Context, c rest.Interface, err error) bool {
-	if !apierrors.IsForbidden(err) {
-		return apierrors.IsNotFound(err)
-	}
-	first, _ := bootstrap.PeerIsFirstRelease(ctx, c) // an unknown version must not lift the isolation
-	return first
 }
 
 // Admit waits until the network policies are enforced for the pod's IPs.

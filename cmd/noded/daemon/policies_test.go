@@ -2,8 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -26,15 +24,11 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// clientReturningForbidden answers 403 to everything but /version.
-func clientReturningForbidden(t *testing.T, build int) kubernetes.Interface {
+// clientReturningForbidden answers 403 to everything.
+func clientReturningForbidden(t *testing.T) kubernetes.Interface {
 	t.Helper()
-	client, err := kubernetes.NewForConfigAndClient(&rest.Config{Host: "http://peer"}, &http.Client{Transport: handlerTransport(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/version" {
-			http.Error(w, "forbidden", http.StatusForbidden)
-			return
-		}
-		_, _ = fmt.Fprintf(w, `{"gitVersion": "v1.37.0+tripod.0.1.0-%d"}`, build)
+	client, err := kubernetes.NewForConfigAndClient(&rest.Config{Host: "http://peer"}, &http.Client{Transport: handlerTransport(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "forbidden", http.StatusForbidden)
 	})})
 	if err != nil {
 		t.Fatal(err)
@@ -50,21 +44,18 @@ func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) {
+func TestPolicies_ForbiddenFeedAdmitsPodsOnlyWithoutPolicies(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
-		build    int
 		known    *netpolicy.Update
 		admitted bool
-		status   string
 	}{
-		{"policies are known", 900, &netpolicy.Update{Any: true}, false, "tripod:node-policies"},
-		{"a new node", 900, nil, false, "tripod:node-policies"},
-		{"the cluster had no policy", 900, &netpolicy.Update{}, true, "tripod:node-policies"},
-		{"the first release", 362, nil, true, "upgrade controld"},
+		{name: "policies are known", known: &netpolicy.Update{Any: true}},
+		{name: "a new node"},
+		{name: "the cluster had no policy", known: &netpolicy.Update{}, admitted: true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			peer := clientReturningForbidden(t, tc.build)
+			peer := clientReturningForbidden(t)
 			p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", peer, func() string { return "" }, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
@@ -84,8 +75,8 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) 
 				status = s.Problem + s.Note
 				return status != "", nil
 			})
-			if err != nil || !strings.Contains(status, tc.status) {
-				t.Errorf("got status %q, %v, want %q", status, err, tc.status)
+			if want := "tripod:node-policies"; err != nil || !strings.Contains(status, want) {
+				t.Errorf("got status %q, %v, want %q", status, err, want)
 			}
 			cancel() // a pod that has to wait then returns at once
 			err = p.Admit(ctx, &v1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "new"}}, []string{"10.244.1.2"})
@@ -96,12 +87,10 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) 
 	}
 }
 
-func TestNetworks_ForbiddenMeansUnsupportedOnlyInFirstRelease(t *testing.T) {
-	for build, want := range map[int]bool{362: true, 900: false} {
-		_, err := bootstrap.AskNetworks(t.Context(), clientReturningForbidden(t, build).CoreV1().RESTClient())
-		if err == nil || errors.Is(err, bootstrap.ErrNetworksUnsupported) != want {
-			t.Errorf("build %d: got %v, want ErrNetworksUnsupported: %v", build, err, want)
-		}
+func TestAskNetworks_DenialNamesTheRole(t *testing.T) {
+	_, err := bootstrap.AskNetworks(t.Context(), clientReturningForbidden(t).CoreV1().RESTClient())
+	if want := "tripod:node-networks"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want an error with %q", err, want)
 	}
 }
 

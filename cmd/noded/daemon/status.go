@@ -94,14 +94,13 @@ type Status struct {
 	// FrozenPods counts the pods that are frozen because the fencing lease has expired.
 	FrozenPods int `json:"frozenPods,omitempty"`
 
-	// Health lists all warnings, including those that other fields describe. It is nil in the answer of an earlier
-	// release, so read it with HealthWarnings.
+	// Health lists all warnings, including those that other fields describe.
 	Health []health.Warning `json:"health"`
 }
 
-// Problems lists the node's problems at the local time now.
-func (s Status) Problems(now time.Time) []string {
-	return health.Messages(health.Problems(s.HealthWarnings(now)))
+// Problems lists the node's problems.
+func (s Status) Problems() []string {
+	return health.Messages(health.Problems(s.Health))
 }
 
 // statusCollector reads the components that Status describes.

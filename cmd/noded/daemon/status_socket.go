@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	// Every other path returns the status. Earlier releases request /status.
+	// Every other path returns the status.
 	statusRoute = hostapi.Define[hostapi.None, Status](hostapi.Spec{
 		Path: "/", Listener: hostapi.NodeSocket,
 		MaxResponseBytes: 1 << 20,

@@ -9,20 +9,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 )
 
-// HealthWarnings returns s.Health. If s comes from an earlier release, it derives the warnings from the other fields, at
-// the local time now.
-func (s Status) HealthWarnings(now time.Time) []health.Warning {
-	if s.Health != nil {
-		return s.Health
-	}
-	return append([]health.Warning{}, slices.Concat(
-		s.runtimeWarnings(),
-		health.FromMessages(health.NodeUnreachable, s.Node, s.Reachability.Problem()),
-		s.componentWarnings(now),
-		health.FromMessages(health.HostSettingRisky, s.Node, s.Warnings...),
-	)...)
-}
-
 // mergeWarnings orders the warnings for `systemctl status`, which shows only the first. A site power-off explains why
 // components fail, and the features' other warnings must not hide such a failure.
 func mergeWarnings(components, features []health.Warning) []health.Warning {
@@ -97,7 +83,7 @@ func (s Status) componentWarnings(now time.Time) []health.Warning {
 	if s.Running && s.ServingCert.IsZero() {
 		add(health.ServingCertificateInvalid, "the serving certificate has not been issued: kubectl logs and exec do not work yet; see `kubectl get csr`")
 	}
-	return append(w, s.certificateProblems(now)...)
+	return append(w, s.CertificateProblems(now)...)
 }
 
 // warnings describes the peers' failed attempts to connect to a node. r may be nil.
@@ -108,8 +94,8 @@ func (r *Reachability) warnings(node string) []health.Warning {
 	return health.FromMessages(health.NodeUnreachable, node, r.Problem())
 }
 
-// certificateProblems describes each node certificate that has expired at the local time now, with the next step.
-func (s Status) certificateProblems(now time.Time) []health.Warning {
+// CertificateProblems describes each node certificate that has expired at the local time now, with the next step.
+func (s Status) CertificateProblems(now time.Time) []health.Warning {
 	var out []health.Warning
 	clock := fmt.Sprintf("if this host's clock is wrong (it says %s), set it: see `timedatectl`", FormatTime(now))
 	if !s.ClientCert.IsZero() && now.After(s.ClientCert) {

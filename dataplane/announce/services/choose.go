@@ -83,7 +83,7 @@ type serviceAddress struct {
 // chooseOwner returns the node that owns an address. known is false if no eligible node is available; the address then
 // stays where it is. The function is pure and gives the same result on all nodes.
 //
-// Nodes of earlier releases ignore reports, so the first choice ignores them too. Only if that node reports that it
+// The first choice ignores reports, and nodes of 0.2.0 must arrive at the same owner. Only if that node reports that it
 // cannot serve the address does it go to the best node that publishes a report. If no node can serve it, one is still
 // chosen and reports the reason.
 func chooseOwner(c serviceAddress, nodes []nodeInfo) (name string, known bool) {

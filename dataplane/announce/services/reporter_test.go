@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -157,7 +158,9 @@ func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
 	h.startWithReporter(t, "a", api)
 	poll.Until(t, time.Minute, "the node has the Service's addresses", func() bool { return h.addressLifetime(t, web) > 0 && h.addressLifetime(t, web6) > 0 })
 	h.runShellScript(t, "ip link add eth1 type veth peer name far; ip address add 198.51.100.13/24 dev eth1")
-	r := awaitReport(t, api, "a", "the new address", func(r *pool.NodeReport) bool { return r.Owns(netip.MustParseAddr("198.51.100.13")) })
+	r := awaitReport(t, api, "a", "the new address", func(r *pool.NodeReport) bool {
+		return slices.Contains(r.Addresses, netip.MustParseAddr("198.51.100.13"))
+	})
 	got := fmt.Sprint(r.Addresses, r.Networks, r.Down)
 	if want := "[192.0.2.1 198.51.100.13 2001:db8::1] [192.0.2.0/24 2001:db8::/64] [198.51.100.0/24]"; got != want {
 		t.Errorf("got %s, want %s", got, want)

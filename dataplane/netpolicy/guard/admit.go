@@ -68,18 +68,15 @@ func (g *Guard) podAdmissionWaitReason(uid string, need *uint64) error {
 	case g.state == nil && g.feedAccessDenied:
 		return fmt.Errorf("this node is not authorized to read them: %w", g.feedErr)
 	case g.state == nil: // This node has never received any policy state.
-		// Containers must be able to restart without a reachable peer, as in releases without policy support. Wait only
-		// for a peer that is reachable and has not responded yet.
-		if g.peerTooOld || g.feedErr != nil && time.Since(g.startedAt) >= initialSyncTimeout {
+		// Containers must be able to restart without a reachable peer. Wait only for a peer that is reachable and
+		// has not responded yet.
+		if g.feedErr != nil && time.Since(g.startedAt) >= initialSyncTimeout {
 			return nil
 		}
 		return errors.New("waiting for the policies from the control plane")
 	case !g.state.Any:
 		return nil
 	case g.state.Pods[uid] == nil:
-		if g.peerTooOld {
-			return nil
-		}
 		return errors.Join(errors.New("the control plane has not sent this pod's policies yet"), g.feedErr)
 	}
 	if *need == 0 {

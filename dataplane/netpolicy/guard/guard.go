@@ -54,7 +54,6 @@ type Guard struct {
 	synced            bool                    // an update has arrived since startup
 	feedErr           error                   // why no updates arrive; nil while the feed works
 	feedErrSince      time.Time               // when the feed started failing
-	peerTooOld        bool                    // the peer's release has no policy support
 	feedAccessDenied  bool                    // the peer denies this node access
 	podIPsByUID       map[string][]netip.Addr // pod IPs from the runtime, by UID
 	deletedPods       map[string]deletedPod   // pods in podIPsByUID that were deleted from the API

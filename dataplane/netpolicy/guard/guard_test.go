@@ -184,7 +184,7 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 		t.Fatal(err)
 	}
 	l = startGuard(t, file, nil)
-	l.Disconnected(errors.New("no peer answers"), false)
+	l.Disconnected(errors.New("no peer answers"))
 	mustAdmitPod(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.9")})
 	if !kernelHasPolicyRules(t) {
 		t.Error("the pod started without its rules")
@@ -203,15 +203,6 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll.Until(t, time.Minute, "the rules to come back", func() bool { return kernelHasPolicyRules(t) })
-}
-
-func TestGuard_AdmitsPodsWithOlderControlPlane(t *testing.T) {
-	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
-	l.Disconnected(errors.New("the server could not find the requested resource"), true)
-	mustAdmitPod(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
-	if s := l.Status(); s.Problem != "" || !strings.Contains(s.Note, "upgrade controld") {
-		t.Errorf("got status %+v, want only a note to upgrade controld", s)
-	}
 }
 
 func TestGuard_DefersToThirdPartyCNI(t *testing.T) {
@@ -252,7 +243,7 @@ func TestAdmit_NewNodeWaitsForReachablePeer(t *testing.T) {
 	if waits() == nil {
 		t.Error("a pod starts before the peer has answered")
 	}
-	g.Disconnected(errors.New("connection refused"), false)
+	g.Disconnected(errors.New("connection refused"))
 	if err := waits(); err != nil {
 		t.Errorf("with no reachable peer: got %v, want the pod admitted", err)
 	}
@@ -356,7 +347,7 @@ func TestAdmit_PrefersPeerOverSavedState(t *testing.T) {
 	l.stop()
 
 	l = startGuard(t, file, nil)
-	l.Disconnected(errors.New("connection refused"), false)
+	l.Disconnected(errors.New("connection refused"))
 	mustAdmitPod(t, l, "a", a) // With no reachable peer, the saved state applies.
 }
 
@@ -450,7 +441,7 @@ func TestPoliciesPossible_UnlessTheFeedSaysThatThereAreNone(t *testing.T) {
 	}{
 		{"before the first update", func() {}, true},
 		{"without policies", none, false},
-		{"while disconnected", func() { g.Disconnected(errors.New("closed"), false) }, true},
+		{"while disconnected", func() { g.Disconnected(errors.New("closed")) }, true},
 		{"with a policy", func() { g.Update(defaultDeny("p")) }, true},
 		{"with a third-party CNI", func() { none(); otherCNI = "calico" }, true},
 	} {

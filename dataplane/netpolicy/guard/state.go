@@ -21,7 +21,7 @@ func (g *Guard) Update(u *netpolicy.Update) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	previous := g.state
-	g.state, g.synced, g.feedErr, g.peerTooOld, g.feedAccessDenied = g.state.After(u), true, nil, false, false
+	g.state, g.synced, g.feedErr, g.feedAccessDenied = g.state.After(u), true, nil, false
 	if !g.state.Any {
 		clear(g.deletedPods)
 	} else if previous != nil {
@@ -36,18 +36,18 @@ func (g *Guard) Update(u *netpolicy.Update) {
 	g.markDirty()
 }
 
-// Disconnected records why no updates arrive. peerTooOld means that the peer's release has no policy support.
-func (g *Guard) Disconnected(err error, peerTooOld bool) {
+// Disconnected records why no updates arrive.
+func (g *Guard) Disconnected(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.feedErr == nil {
 		g.feedErrSince = time.Now()
 	}
-	g.feedErr, g.peerTooOld, g.feedAccessDenied = err, peerTooOld, g.feedAccessDenied && !peerTooOld
+	g.feedErr = err
 	g.wakeWaiters()
 }
 
-// Denied records that a peer that serves policies refuses to send them to this node. New pods still reach the node
+// Denied records that a peer refuses to send the policies to this node. New pods still reach the node
 // meanwhile, so they wait until the next Update, unless the cluster was last known to have no policy.
 func (g *Guard) Denied(err error) {
 	g.mu.Lock()
@@ -55,7 +55,7 @@ func (g *Guard) Denied(err error) {
 	if !g.feedAccessDenied {
 		g.feedErrSince = time.Now()
 	}
-	g.feedErr, g.peerTooOld, g.feedAccessDenied = err, false, true
+	g.feedErr, g.feedAccessDenied = err, true
 	g.wakeWaiters()
 }
 

@@ -39,7 +39,7 @@ func (g *Guard) Status() Status {
 		}
 		s.Policies = len(st.Policies)
 	}
-	err, feedErr, since, peerTooOld, denied := g.applyErr, g.feedErr, g.feedErrSince, g.peerTooOld, g.feedAccessDenied
+	err, feedErr, since, denied := g.applyErr, g.feedErr, g.feedErrSince, g.feedAccessDenied
 	g.mu.Unlock()
 	otherCNI := g.cfg.Leave()
 	switch {
@@ -55,8 +55,6 @@ func (g *Guard) Status() Status {
 		s.Problem = "network policies are not enforced for IPv6 between pods of this node: run `modprobe br_netfilter; sysctl net.bridge.bridge-nf-call-ip6tables=1`"
 	case denied:
 		s.Problem = "this node may not read network policies, so changes to them are not enforced and new pods may have to wait: " + feedErr.Error()
-	case peerTooOld:
-		s.Note = "new network policies are not received or enforced, because the peer runs an older release: upgrade controld"
 	case feedErr != nil && s.Pods > 0 && time.Since(since) > feedOutageGrace:
 		s.Problem = "network policy updates are not arriving, so the last known policies apply: " + feedErr.Error()
 	case s.Pods > 0 && g.cfg.Bridge != "" && !bridgeNetfilterEnabled("ip6tables"):

@@ -55,7 +55,7 @@ func addBrokenOnPeers(
 		a.broken, a.err = hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: member.APIURLs[0]}, brokenRoute, hostapi.None{})
 		return a
 	}) {
-		if a.err != nil && !errors.Is(a.err, hostapi.ErrUnsupported) {
+		if a.err != nil && !errors.Is(a.err, hostapi.ErrUnsupported) { // A peer of 0.2.0 lacks the route.
 			unanswered[others[i].Name] = a.err
 		}
 		all = applications.WithBroken(all, others[i].Name, a.broken)

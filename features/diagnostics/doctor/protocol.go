@@ -32,7 +32,7 @@ type Inspection struct {
 	Results  Results   `json:"results"`
 	// Announced lists the LoadBalancer addresses that a node announces on an L2 network.
 	Announced []netip.Addr `json:"announced,omitempty"`
-	// VIP is nil for a node, and for a peer with an earlier release.
+	// VIP is nil for a node.
 	VIP *VIPProbe `json:"vip,omitempty"`
 }
 

@@ -10,7 +10,7 @@ import (
 // ViewerRole is the ClusterRole for the cluster-wide views. Nobody has it by default.
 const ViewerRole = "tripod:cluster-viewer"
 
-// The cluster-wide views. No earlier release serves these paths, so the role grants nothing after a rollback.
+// The cluster-wide views.
 var (
 	StatusRoute   = hostapi.Define[hostapi.None, peer.Status](viewSpec("/tripod/v1/inspect/status"))
 	WhyRoute      = hostapi.Define[peer.WhyQuery, peer.Why](viewSpec("/tripod/v1/inspect/why"))

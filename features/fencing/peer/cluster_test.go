@@ -58,9 +58,8 @@ type testHost struct {
 	// cutFromWitnesses means that the host's own renewals do not arrive.
 	cutFromWitnesses bool
 	// address is where the witness listens, if that matters.
-	address  string
-	bonds    []fencing.Bond
-	oldAgent bool
+	address string
+	bonds   []fencing.Bond
 }
 
 func must(t *testing.T, err error) {
@@ -197,7 +196,7 @@ func (c *testCluster) advance(d time.Duration) {
 }
 
 func (c *testCluster) runHost(h *testHost, now time.Duration) {
-	report := fencing.NodeReport{WitnessID: h.name, WitnessPort: fencing.DefaultWitnessPort, Bonds: h.bonds, FollowsLeaseTime: !h.oldAgent}
+	report := fencing.NodeReport{WitnessID: h.name, WitnessPort: fencing.DefaultWitnessPort, Bonds: h.bonds}
 	round, renewals, wasArmed, answered := h.holder.NewRound(now), 0, h.holder.Armed, map[string]time.Duration{}
 	for _, w := range round.Witnesses {
 		last, known := h.answered[w.Node]
@@ -241,9 +240,6 @@ func (c *testCluster) runHost(h *testHost, now time.Duration) {
 	}
 	response, err := c.peers[1].sync(c.t.Context(), h.name, request)
 	must(c.t, err)
-	if h.oldAgent {
-		response.LeaseTime = 0
-	}
 	h.holder.Synced(request, response, now, now)
 	h.release, h.nextSync = !response.Enabled, now+fencing.SyncInterval
 	if response.SyncAfterSeconds > 0 {

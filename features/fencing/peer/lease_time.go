@@ -39,9 +39,6 @@ func parseLeaseTime(text string) (int, error) {
 
 // leaseTimeAdvice returns what could make a node's lease expire although its host is healthy.
 func leaseTimeAdvice(n nodeLease, leaseTime time.Duration) (advice []string) {
-	if n.Lease.IsArmed() && !n.Lease.Report.FollowsLeaseTime && n.Lease.LeaseTime() < leaseTime {
-		advice = append(advice, fmt.Sprintf("node %s freezes its pods after %v, because its noded or a peer predates --lease-time: upgrade them", n.node.Name, fencing.Duration))
-	}
 	for _, bond := range n.Lease.Report.Bonds {
 		if problem, fix := bondProblem(bond, leaseTime); problem != "" {
 			advice = append(advice, fmt.Sprintf("node %s: the bond %s %s; if it carries the cluster network, one failed link can get the node fenced: %s", n.node.Name, bond.Name, problem, fix))

@@ -45,28 +45,25 @@ func TestLeaseTime_DefaultAppliesOnlyWhenNewlyEnabled(t *testing.T) {
 
 func TestLeaseTime_OutlastsSwitchEvents(t *testing.T) {
 	for leaseTime, blocked := range map[time.Duration]time.Duration{40 * time.Second: 30 * time.Second, 100 * time.Second: 90 * time.Second} {
-		for _, oldAgent := range []bool{false, true} {
-			withCluster(t, 3, func(t *testing.T, c *testCluster) {
-				c.change(func(h *testHost) { h.oldAgent = oldAgent }, "n1")
-				c.setLeaseTime(leaseTime.String())
-				c.advance(fencing.SyncInterval + 2*time.Second)
-				if s := c.clusterStatus(); s.Nodes[0].LeaseTimeChanging || (len(s.Advice) == 1) != oldAgent {
-					t.Errorf("got %+v, want no pending change, and advice only for an old agent", s)
-				}
-				c.change(disconnect, "n1")
-				c.advance(blocked)
-				if got := c.hosts["n1"].holder.Blocked(time.Since(c.started)); got != oldAgent {
-					t.Errorf("frozen after %v: got %t, want %t", blocked, got, oldAgent)
-				}
-				c.change(reconnect, "n1")
-				c.advance(2 * time.Minute)
-				c.change(disconnect, "n1")
-				c.advance(fencing.ExpiredAfter(leaseTime) - time.Second)
-				c.wantPods("db")
-				c.advance(time.Second)
-				c.wantPods()
-			})
-		}
+		withCluster(t, 3, func(t *testing.T, c *testCluster) {
+			c.setLeaseTime(leaseTime.String())
+			c.advance(fencing.SyncInterval + 2*time.Second)
+			if s := c.clusterStatus(); s.Nodes[0].LeaseTimeChanging || len(s.Advice) > 0 {
+				t.Errorf("got %+v, want no pending change and no advice", s)
+			}
+			c.change(disconnect, "n1")
+			c.advance(blocked)
+			if c.hosts["n1"].holder.Blocked(time.Since(c.started)) {
+				t.Errorf("the pods are frozen after %v, want them running", blocked)
+			}
+			c.change(reconnect, "n1")
+			c.advance(2 * time.Minute)
+			c.change(disconnect, "n1")
+			c.advance(fencing.ExpiredAfter(leaseTime) - time.Second)
+			c.wantPods("db")
+			c.advance(time.Second)
+			c.wantPods()
+		})
 	}
 }
 

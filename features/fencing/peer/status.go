@@ -116,7 +116,7 @@ func describeNode(n nodeLease, current settings) fencingapi.FencingNode {
 	if n.Lease.IsArmed() {
 		s.LeaseSeconds = int(n.Lease.LeaseTime().Seconds())
 	}
-	s.LeaseTimeChanging = s.State == fencingapi.FencingArmed && n.Lease.Report.FollowsLeaseTime && n.Lease.LeaseTime() != current.leaseTime()
+	s.LeaseTimeChanging = s.State == fencingapi.FencingArmed && n.Lease.LeaseTime() != current.leaseTime()
 	return s
 }
 

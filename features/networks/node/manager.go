@@ -27,7 +27,7 @@ func Known(paths bootstrap.Paths, peers []string, fetch func() (networks.Network
 	if err == nil {
 		return n, nil
 	}
-	if !errors.Is(loadErr, fs.ErrNotExist) && !errors.Is(err, bootstrap.ErrNetworksUnsupported) {
+	if !errors.Is(loadErr, fs.ErrNotExist) {
 		return n, fmt.Errorf("%w; %w: noded starts when a peer answers, or with a copy of that file from another node", loadErr, err)
 	}
 	return Default(peers), nil

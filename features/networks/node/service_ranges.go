@@ -19,7 +19,7 @@ import (
 // syncServiceCIDRRoutes keeps the pod network's routes in sync with the ServiceCIDR objects, because an administrator can add
 // more ranges.
 func (m *Manager) syncServiceCIDRRoutes(ctx context.Context, setRoutes func([]netip.Prefix)) error {
-	changed, err := m.WatchServiceCIDRs()
+	changed, err := m.watchServiceCIDRs()
 	if err != nil {
 		return err
 	}
@@ -41,8 +41,8 @@ func (m *Manager) syncServiceCIDRRoutes(ctx context.Context, setRoutes func([]ne
 	}
 }
 
-// WatchServiceCIDRs returns a channel that signals each change of a ServiceCIDR.
-func (m *Manager) WatchServiceCIDRs() (changed <-chan struct{}, err error) {
+// watchServiceCIDRs returns a channel that signals each change of a ServiceCIDR.
+func (m *Manager) watchServiceCIDRs() (changed <-chan struct{}, err error) {
 	c := make(chan struct{}, 1)
 	notify := func(any) {
 		select {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
@@ -34,27 +32,24 @@ func (m *Manager) validateExpansion(ctx context.Context, current, expanded netwo
 	if err != nil {
 		return fmt.Errorf("find the addresses in use: %w", err)
 	}
-	if err := used.checkExpansion(current.Pods, expanded.Pods); err != nil {
-		return err
-	}
-	return m.notifyNodes(ctx, expanded, metav1.DryRunAll)
+	return used.checkExpansion(current.Pods, expanded.Pods)
 }
 
-// checkHostsCanExpand returns an error if a host would not follow the change. An older leader would even undo it.
+// checkHostsCanExpand returns an error if a host would not follow the change.
 func checkHostsCanExpand(peers []peerState, nodes []securityapi.Certificates, current networks.Networks) error {
 	var behind []string
 	for _, s := range peers {
-		if !s.reachable || !s.canExpand {
+		if !s.reachable {
 			behind = append(behind, "peer "+s.name)
 		}
 	}
 	for _, n := range nodes {
-		if n.Certificates == nil { // Nodes of the first release report no certificates.
+		if n.Certificates == nil { // It runs kubelet, or its noded has not started yet.
 			behind = append(behind, "node "+n.Name)
 		}
 	}
 	if len(behind) > 0 {
-		return fmt.Errorf("these hosts are down or run a version that cannot expand the pod network: %s: start and upgrade them, or remove them, then run this again", strings.Join(behind, ", "))
+		return fmt.Errorf("these hosts are down or do not run noded, so they cannot expand the pod network: %s: start them, or remove them, then run this again", strings.Join(behind, ", "))
 	}
 	return checkRolloutFinished(peers, current)
 }

@@ -32,11 +32,10 @@ func TestCheckHostsCanExpand_NamesTheHost(t *testing.T) {
 	}{
 		{"<nil>", func(*peerState, *securityapi.Certificates) {}},
 		{"network: peer a:", func(p *peerState, _ *securityapi.Certificates) { p.reachable = false }},
-		{"network: peer a:", func(p *peerState, _ *securityapi.Certificates) { p.canExpand = false }},
 		{"network: node b:", func(_ *peerState, n *securityapi.Certificates) { n.Certificates = nil }},
 		{"peer a does not serve", func(p *peerState, _ *securityapi.Certificates) { p.networks = networks.Default(networks.IPv4) }},
 	} {
-		p, n := peerState{name: "a", reachable: true, canExpand: true, networks: current}, securityapi.Certificates{Name: "b", Certificates: []pki.Certificate{}}
+		p, n := peerState{name: "a", reachable: true, networks: current}, securityapi.Certificates{Name: "b", Certificates: []pki.Certificate{}}
 		c.change(&p, &n)
 		if got := fmt.Sprint(checkHostsCanExpand([]peerState{p}, []securityapi.Certificates{n}, current)); !strings.Contains(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)

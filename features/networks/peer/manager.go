@@ -80,8 +80,7 @@ func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error
 type peerState struct {
 	name      string
 	reachable bool
-	canExpand bool              // its version can expand the pod network
-	networks  networks.Networks // empty if the peer's version cannot add an IP family
+	networks  networks.Networks // empty until the peer has reported them
 }
 
 // peerStates returns the state of every peer, sorted by name.
@@ -96,7 +95,7 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 	for _, status := range m.Raft.Status(ctx).Peers {
 		s := peerState{name: status.Member.Name, reachable: status.Reachable}
 		if i := slices.IndexFunc(reports, func(r authorities.Report) bool { return r.ID == status.Member.ID.String() }); i >= 0 {
-			s.networks, s.canExpand = reports[i].Networks, reports[i].PodNetworkExpansion
+			s.networks = reports[i].Networks
 		}
 		out = append(out, s)
 	}
@@ -162,17 +161,17 @@ func (m *Manager) validateNewCIDRs(ctx context.Context, current, grown networks.
 	}
 	var behind []string
 	for _, s := range peers {
-		if !s.reachable || s.networks.CheckComplete() != nil {
+		if !s.reachable {
 			behind = append(behind, "peer "+s.name)
 		}
 	}
 	for _, n := range nodes {
-		if n.Certificates == nil { // nodes of the first release report no certificates
+		if n.Certificates == nil { // It runs kubelet, or its noded has not started yet.
 			behind = append(behind, "node "+n.Name)
 		}
 	}
 	if len(behind) > 0 {
-		return fmt.Errorf("these hosts are down or run a version that cannot add an IP family: %s: start and upgrade them, or remove them, then run this again", strings.Join(behind, ", "))
+		return fmt.Errorf("these hosts are down or do not run noded, so they cannot add an IP family: %s: start them, or remove them, then run this again", strings.Join(behind, ", "))
 	}
 	if err := checkRolloutFinished(peers, current); err != nil {
 		return err

@@ -51,8 +51,7 @@ func (m *Manager) change(ctx context.Context, grow growFunc, validate validateFu
 	})
 }
 
-// Unfinished is the operations.Source of network changes. A change is stopped while it waits for a peer that was rolled
-// back, so that it does not refuse the upgrade of that peer.
+// Unfinished is the operations.Source of network changes.
 func (m *Manager) Unfinished(context.Context) ([]operation.Status, error) {
 	doc, err := m.Rotator.Document()
 	if err != nil || doc == nil {
@@ -70,9 +69,6 @@ func (m *Manager) Unfinished(context.Context) ([]operation.Status, error) {
 			continue
 		}
 		pending, s.Steps = append(pending, "peer "+r.Name), append(s.Steps, restartStep(r.Name, want))
-		if !r.PodNetworkExpansion && len(r.Networks.Pods) == len(want.Pods) {
-			s.State = operation.Stopped
-		}
 	}
 	if len(pending) == 0 {
 		return nil, err

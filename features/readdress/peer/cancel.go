@@ -12,7 +12,7 @@ import (
 )
 
 // cancelSuffix follows the ID of a move in the ID of its cancellation, which is a move in the opposite direction. The link
-// is not a field, because a peer with an earlier release drops unknown fields when it passes the history on.
+// is not a field, because stored histories and peers of 0.2.0 have it in this form.
 const cancelSuffix = "-cancel"
 
 func (m move) cancellationID() string { return m.ID + cancelSuffix }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -43,7 +42,7 @@ type peerReport struct {
 	HostAddresses []netip.Addr `json:"hostAddresses"`
 	Serving       bool         `json:"serving"`
 	Problem       string       `json:"problem,omitempty"`
-	// Settings is nil if the peer runs an earlier release.
+	// Settings is nil if the peer has not answered.
 	Settings *settings `json:"settings,omitempty"`
 }
 
@@ -121,7 +120,7 @@ func (s *State) exchangeWith(ctx context.Context, raft Raft, member raftfsm.Memb
 		attempt, cancel := context.WithTimeout(ctx, requestTimeout)
 		reply, err = raft.Exchange(attempt, member.ID, net.JoinHostPort(address, port), message)
 		cancel()
-		if err == nil || errors.Is(err, errors.ErrUnsupported) {
+		if err == nil {
 			break
 		}
 	}

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"errors"
 	"slices"
 )
 
@@ -44,8 +43,8 @@ func (s *State) MajorityAcceptsPool(ctx context.Context, raft Raft) bool {
 	return isMajority(peers, func(p peerView) bool {
 		switch {
 		case p.err != nil:
-			return errors.Is(p.err, errors.ErrUnsupported) // Its release cannot have moved.
-		case p.Settings == nil || len(p.Settings.Pool) == 0:
+			return false
+		case len(p.Settings.Pool) == 0:
 			return p.lastApplied().ID == own.lastApplied().ID
 		}
 		return slices.Equal(p.Settings.Pool, s.pool)

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -29,8 +28,6 @@ func (u *PeerUpdater) Monitor(ctx context.Context) (restart bool) {
 		for _, p := range peers {
 			if p.err == nil {
 				known[p.id] = p.History
-			} else if errors.Is(p.err, errors.ErrUnsupported) { // It asks for the history after its upgrade.
-				known[p.id] = stored.History
 			}
 			theirs, answered := known[p.id]
 			unsettled = unsettled || !answered || stored.History.supersedes(theirs)

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -77,8 +76,6 @@ func (p peerView) describeAddresses() string {
 func checkPeers(m move, peers []peerView) error {
 	for _, p := range peers {
 		switch t := m.Peers[p.id]; {
-		case errors.Is(p.err, errors.ErrUnsupported):
-			return fmt.Errorf("peer %s runs a release that cannot change addresses: upgrade it first", p.Name)
 		case p.err != nil || has(p.HostAddresses, p.Address) || has(p.HostAddresses, t.To):
 		case t.changes():
 			return fmt.Errorf("the host of peer %s has neither its old address %s nor the new address %s, but %s: correct the mapping", p.Name, p.Address, t.To, p.describeAddresses())

@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -10,13 +9,12 @@ import (
 )
 
 func TestPreflight_RefusesUnsafeMoves(t *testing.T) {
-	elsewhere, outdated := threePeers(), threePeers()
-	elsewhere[2].HostAddresses, outdated[2].err = addresses("203.0.113.13"), errors.ErrUnsupported
+	elsewhere := threePeers()
+	elsewhere[2].HostAddresses = addresses("203.0.113.13")
 	site, collision := historyOf(t, siteMapping).last(), historyOf(t, "192.0.2.11=192.0.2.12").last()
 	for want, err := range map[string]error{
 		"but 203.0.113.13":       checkPeers(site, elsewhere),
 		"add 192.0.2.13=NEW":     checkPeers(collision, elsewhere),
-		"upgrade it first":       checkPeers(site, outdated),
 		"would both have":        checkCollisions(statusOf(collision, threePeers(), progress{}).Changes),
 		"pod or Service network": checkNetworks(mustParse(t, "192.0.2.0/24=10.244.3.0/24"), peer.DefaultCluster()),
 	} {

@@ -55,10 +55,10 @@ func compareSettings(peers []peerView) (warnings []health.Warning) {
 func vipProblem(peers []peerView) string {
 	vip := ""
 	for _, p := range peers {
-		if p.Settings != nil && p.Settings.VIPLink || p.Settings == nil && p.err == nil {
+		if p.Settings != nil && p.Settings.VIPLink {
 			return ""
 		}
-		if p.err == nil && p.Serving && len(p.Applied) > 0 {
+		if p.Settings != nil && p.Serving && len(p.Applied) > 0 {
 			vip = p.Settings.VIP
 		}
 	}

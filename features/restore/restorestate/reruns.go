@@ -2,13 +2,11 @@ package restorestate
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -24,54 +22,6 @@ var (
 	jobResource     = batchv1.Resource("jobs")
 	cronJobResource = batchv1.Resource("cronjobs")
 )
-
-// Reruns names, as NAMESPACE/NAME, the objects in a snapshot whose work may have been done since and may be done again
-// after a restore.
-type Reruns struct {
-	// Pods are the unscheduled pods that run to completion. Scheduled pods are omitted, because a node records its
-	// pods' results until it is reset.
-	Pods []string
-	// Jobs are the unfinished Jobs. They will recreate the pods that they created after the snapshot.
-	Jobs []string
-	// CronJobs are the CronJobs that are not suspended. Each will repeat its latest run if the snapshot does not record
-	// it.
-	CronJobs []string
-}
-
-// FindReruns returns the objects in a restored state that may run again. It does not change the state. encryptionConfig
-// and errors are as for InvalidateAttachments.
-func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig string) (Reruns, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the connections to KMS plugins
-	c := &storageCodec{encryptionConfig: encryptionConfig}
-	var found Reruns
-	err := errors.Join(
-		forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
-			pod := &corev1.Pod{}
-			err := c.decode(ctx, podResource, kv, pod)
-			if err == nil && awaitsCompletion(pod) && pod.Spec.NodeName == "" {
-				found.Pods = append(found.Pods, pod.Namespace+"/"+pod.Name)
-			}
-			return err
-		}),
-		forEachKey(restored, jobPrefix, func(kv *mvccpb.KeyValue) error {
-			job := &batchv1.Job{}
-			err := c.decode(ctx, jobResource, kv, job)
-			if err == nil && job.DeletionTimestamp == nil && !ptr.Deref(job.Spec.Suspend, false) && !jobFinished(job) {
-				found.Jobs = append(found.Jobs, job.Namespace+"/"+job.Name)
-			}
-			return err
-		}),
-		forEachKey(restored, cronJobPrefix, func(kv *mvccpb.KeyValue) error {
-			cronJob := &batchv1.CronJob{}
-			err := c.decode(ctx, cronJobResource, kv, cronJob)
-			if err == nil && cronJob.DeletionTimestamp == nil && !ptr.Deref(cronJob.Spec.Suspend, false) {
-				found.CronJobs = append(found.CronJobs, cronJob.Namespace+"/"+cronJob.Name)
-			}
-			return err
-		}))
-	return found, err
-}
 
 // KeepFinishedPods gives each pod that is unfinished in restored, and has finished in replaced, its node and its final
 // status, so that it does not run again, even on a node that was reset meanwhile. It returns their names as

@@ -37,10 +37,8 @@ type Observation struct {
 	// API server has not loaded the file.
 	Cluster    peer.Cluster
 	Encryption []byte
-	// Behind lists the peers that have published no report, usually because their version does not support rotation.
+	// Behind lists the peers that have published no report.
 	Behind []string
-	// WithoutSitePKI lists the peers that have not reported support for a site CA and extra API names.
-	WithoutSitePKI []string
 	// Users maps each CA generation to the peers and nodes that hold certificates issued by it.
 	Users map[int][]string
 	// Unasked is the error from listing the nodes. If it is set, Users may be incomplete.
@@ -159,7 +157,7 @@ func Rotation(s Observation) (*seal.Contents, error) {
 // SelfSignedRotation is like Rotation, but takes a cluster that is under a site CA out of the site's PKI.
 func SelfSignedRotation(s Observation) (*seal.Contents, error) {
 	if len(s.Behind) > 0 {
-		return nil, fmt.Errorf("these peers have not reported that they support CA rotation: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
+		return nil, fmt.Errorf("these peers have not reported their certificates: %s: start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
 	}
 	doc := *s.Document
 	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < duplicateRotationWindow && !doc.Authorities[0].UnderSiteCA() {

@@ -73,7 +73,7 @@ func TestNext_StepForEachState(t *testing.T) {
 		{"the virtual IP changed", Observation{Leading: true, Known: one, Document: doc(one, ""), Cluster: moved}, "updated the sealed document"},
 		{"rotation due", Observation{Leading: true, Known: old, Document: doc(old, "")}, "next generation"},
 		{"rotation due, follower", Observation{Known: old, Document: doc(old, "")}, ""},
-		{"rotation due, a peer runs an older version", Observation{Leading: true, Known: old, Document: doc(old, ""), Behind: []string{"c"}}, ""},
+		{"rotation due, a peer has not reported", Observation{Leading: true, Known: old, Document: doc(old, ""), Behind: []string{"c"}}, ""},
 		{"old certificates are still valid", Observation{Leading: true, Patient: true, Known: two, Document: doc(two, "")}, ""},
 		{"old certificates expired", Observation{Leading: true, Patient: true, Known: done, Document: doc(done, "")}, "retired"},
 		{"old certificates expired, clock not trusted", Observation{Leading: true, Known: done, Document: doc(done, "")}, ""},

@@ -25,9 +25,9 @@ type Report struct {
 	Certificates []pki.Certificate `json:"certificates"`
 	// Networks are the CIDRs that the peer's API served when it was last ready.
 	Networks networks.Networks `json:"networks,omitzero"`
-	// SitePKI is true if the peer's version supports a site CA and extra API names.
+	// SitePKI is always true. Without it, a peer of 0.2.0 refuses a site CA and extra API names.
 	SitePKI bool `json:"sitePKI,omitempty"`
-	// PodNetworkExpansion is true if the peer's version applies a larger pod network.
+	// PodNetworkExpansion is always true. Without it, a peer of 0.2.0 refuses to expand the pod network.
 	PodNetworkExpansion bool `json:"podNetworkExpansion,omitempty"`
 }
 

@@ -188,7 +188,6 @@ func (k *CARotator) observeRotationState(ctx context.Context, nodes bool) (Obser
 		return s, rev, err
 	}
 	s.Behind = membersWithoutReport(k.Members(), rs)
-	s.WithoutSitePKI = membersWithoutReport(k.Members(), slices.DeleteFunc(slices.Clone(rs), func(r Report) bool { return !r.SitePKI }))
 	s.Users = peersByGeneration(rs)
 	if nodes {
 		k.addNodesByCAGeneration(ctx, &s)

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -13,13 +12,8 @@ import (
 var errUnderSiteCA = errors.New("the cluster CA is an intermediate of the site's CA: rotate it with `controld certificates csr` and `controld certificates import`, or leave the site's PKI with `controld certificates rotate --self-signed`")
 
 // CARequest returns the document with a pending key for the next cluster CA, and a PEM CSR for that key. It reuses a
-// key that is pending already, so that an earlier CSR stays valid.
-func CARequest(s Observation, subject string) (doc *seal.Contents, csr []byte, err error) {
-	return CARequestWithKeyType(s, subject, "")
-}
-
-// CARequestWithKeyType is like CARequest, with a key type of pki.CAKeyForRequest.
-func CARequestWithKeyType(s Observation, subject, keyType string) (doc *seal.Contents, csr []byte, err error) {
+// key that is pending already, so that an earlier CSR stays valid. keyType is as for pki.CAKeyForRequest.
+func CARequest(s Observation, subject, keyType string) (doc *seal.Contents, csr []byte, err error) {
 	g := s.Document.Authorities[0]
 	if g.NextCAKey, err = pki.CAKeyForRequest(keyType, g.NextCAKey, g.Bundle.CA.Key); err != nil {
 		return nil, nil, err
@@ -27,7 +21,7 @@ func CARequestWithKeyType(s Observation, subject, keyType string) (doc *seal.Con
 	if csr, err = g.NextCARequest(subject); err != nil {
 		return nil, nil, err
 	}
-	return withNewest(s.Document, g), csr, s.requireSitePKISupport()
+	return withNewest(s.Document, g), csr, nil
 }
 
 // CARequestCancellation returns the document without a pending key.
@@ -40,9 +34,6 @@ func CARequestCancellation(s Observation) (*seal.Contents, error) {
 // SiteCertificateImport returns the document with the site's certificates. A certificate for the pending key creates
 // the next CA generation. One for the current key replaces the current chain, so an import can be repeated.
 func SiteCertificateImport(s Observation, certsPEM []byte) (*seal.Contents, error) {
-	if err := s.requireSitePKISupport(); err != nil {
-		return nil, err
-	}
 	current := s.Document.Authorities[0]
 	if len(current.NextCAKey) > 0 {
 		next, err := current.NextSiteGeneration(certsPEM, s.Now)
@@ -78,20 +69,7 @@ func APINamesChange(s Observation, add, remove []string) (*seal.Contents, error)
 	if g.Bundle.APINames, err = pki.NormalizeAPINames(names); err != nil {
 		return nil, err
 	}
-	if len(add) > 0 {
-		if err := s.requireSitePKISupport(); err != nil {
-			return nil, err
-		}
-	}
 	return withNewest(s.Document, g), g.CheckAPINames()
-}
-
-// requireSitePKISupport fails if a peer could not read a document that uses the site's PKI.
-func (s Observation) requireSitePKISupport() error {
-	if len(s.WithoutSitePKI) == 0 {
-		return nil
-	}
-	return fmt.Errorf("these peers have not reported support for site CAs and extra API names: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.WithoutSitePKI, ", "))
 }
 
 // withNewest returns a copy of doc in which g replaces the newest generation.

@@ -46,7 +46,7 @@ func (c *cluster) expectRefusal(f documentChange, want string) {
 
 func requesting(csr *[]byte) documentChange {
 	return func(s Observation) (doc *seal.Contents, err error) {
-		doc, *csr, err = CARequest(s, "")
+		doc, *csr, err = CARequest(s, "", "")
 		return doc, err
 	}
 }

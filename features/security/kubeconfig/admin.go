@@ -134,13 +134,7 @@ func (p *Peer) RefreshAdmin(path string, now time.Time) (changed bool, err error
 	return renewal.Changed, errors.Join(err, breakGlassErr)
 }
 
-// RenewFile applies Renew to a file, and reports whether the file changed.
-func (p *Peer) RenewFile(path string, now time.Time) (changed bool, err error) {
-	renewal, err := p.RenewUserFile(path, now, false)
-	return renewal.Changed, err
-}
-
-// RenewUserFile is like RenewFile, and also returns the renewed identities. Only if confirmed is set does it renew a
+// RenewUserFile applies Renew to a file, and returns the renewed identities. Only if confirmed is set does it renew a
 // certificate that has expired, is from a retired CA, or is in system:masters and from a CA that has been rotated.
 func (p *Peer) RenewUserFile(path string, now time.Time, confirmed bool) (Renewal, error) {
 	state, err := p.loadAdminState()

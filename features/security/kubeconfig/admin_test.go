@@ -112,16 +112,16 @@ func TestRenewFile_MakesOldAdminKubeconfigRevocableAfterHardening(t *testing.T) 
 	p, _ := newPeer(t, now)
 	path := filepath.Join(t.TempDir(), "copy.kubeconfig")
 	requireNoError(t, p.WriteAdmin(path, now))
-	_, err := p.RenewFile(path, now.Add(200*day))
+	_, err := p.RenewUserFile(path, now.Add(200*day), false)
 	requireNoError(t, err)
 	expectGroups(t, path, mastersGroup)
 
 	requireNoError(t, security.Save(p.stateDir, security.Settings{Profile: security.Standard}))
-	if changed, err := p.RenewFile(path, now.Add(400*day)); changed || err == nil {
-		t.Errorf("before the series is known: got changed=%t, %v, want an error", changed, err)
+	if renewal, err := p.RenewUserFile(path, now.Add(400*day), false); renewal.Changed || err == nil {
+		t.Errorf("before the series is known: got changed=%t, %v, want an error", renewal.Changed, err)
 	}
 	requireNoError(t, admincredential.Save(p.stateDir, series))
-	_, err = p.RenewFile(path, now.Add(400*day))
+	_, err = p.RenewUserFile(path, now.Add(400*day), false)
 	requireNoError(t, err)
 	expectGroups(t, path, series.Groups()...)
 }

@@ -43,7 +43,8 @@ func TestRenewFile_DoesNotReviveEndedAccess(t *testing.T) {
 				requireNoError(t, err)
 			}
 			requireNoError(t, os.WriteFile(path, file, 0o600))
-			changed, err := p.RenewFile(path, now)
+			unconfirmed, err := p.RenewUserFile(path, now, false)
+			changed := unconfirmed.Changed
 			if changed != (c.wantError == "") || !changed && (err == nil || !strings.Contains(err.Error(), c.wantError)) {
 				t.Fatalf("got changed=%t, %v, want the error %q", changed, err, c.wantError)
 			}

@@ -60,16 +60,6 @@ func (c Client) CancelCSR(ctx context.Context) error {
 	return hostapi.Do(ctx, c.admin, CancelCSRRoute, hostapi.None{})
 }
 
-// ImportSiteCertificates installs the certificate that the site CA issued for a CSR, and its chain.
-func (c Client) ImportSiteCertificates(ctx context.Context, certsPEM []byte) error {
-	return hostapi.Do(ctx, c.admin, ImportCertificatesRoute, PEMData{PEM: string(certsPEM)})
-}
-
-// RotateToSelfSigned is like RotateAuthorities, but also succeeds under a site CA, whose PKI the cluster then leaves.
-func (c Client) RotateToSelfSigned(ctx context.Context) error {
-	return hostapi.Do(ctx, c.admin, RotateCAsRoute, RotationQuery{SelfSigned: true})
-}
-
 // ChangeAPINames changes the extra names of the API certificate on all peers.
 func (c Client) ChangeAPINames(ctx context.Context, change APINamesChange) error {
 	return hostapi.Do(ctx, c.admin, ChangeAPINamesRoute, change)

@@ -28,9 +28,9 @@ const (
 
 // These reasons follow the name of a node.
 var (
-	errOldRelease = errors.New("runs a release that ignores the DNS settings: run `controld upgrade`")
+	errKubelet    = errors.New("ignores the DNS settings, because it does not run noded")
 	errUnanswered = errors.New("did not report its DNS settings")
-	errPending    = errors.New("has not received the current DNS settings: upgrade all peers, and run `noded status` on the node")
+	errPending    = errors.New("has not received the current DNS settings: run `noded status` on the node")
 	errDisabled   = errors.New("ignores the DNS settings, because its noded.yaml sets clusterDNS")
 	errNotReady   = errors.New("is not ready, and receives the DNS settings when it returns")
 )
@@ -90,7 +90,7 @@ func (c *nodeClient) notApplied(ctx context.Context, hosts []hostclient.Host, se
 		case errors.Is(r.Err, errNotReady):
 			reasons[r.Host.Name] = errNotReady
 		case errors.Is(r.Err, hostapi.ErrUnsupported):
-			reasons[r.Host.Name] = errOldRelease
+			reasons[r.Host.Name] = errKubelet
 		case r.Err != nil:
 			reasons[r.Host.Name] = fmt.Errorf("%w: %w", errUnanswered, r.Err)
 		case r.Value.Disabled:
@@ -134,7 +134,7 @@ func (c *nodeClient) sampleOutdated(ctx context.Context, settings sitedns.Settin
 	}
 	reasons := c.notApplied(ctx, slices.Concat(sample(known, statusSample), sample(others, statusSample)), settings)
 	maps.DeleteFunc(reasons, func(_ string, reason error) bool {
-		return !errors.Is(reason, errOldRelease) && !errors.Is(reason, errPending)
+		return !errors.Is(reason, errKubelet) && !errors.Is(reason, errPending)
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,13 +2,11 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -66,7 +64,6 @@ type Manager struct {
 	Agent upkeep.Place
 
 	supply supplyState
-	polled atomic.Pointer[nodefeed.Settings] // from the last result of the long poll
 }
 
 // Feature returns the Manager's tasks.
@@ -152,9 +149,10 @@ func (m *Manager) runPackageUpgradeRelay(ctx context.Context, apt <-chan *upkeep
 	upkeep.TaskRelay{Place: m.Agent, AptSettings: apt, Log: m.Node.Log,
 		Next: func(ctx context.Context, after string) (w upkeepapi.DesiredState, err error) {
 			b, err := api.Get().AbsPath(upkeepapi.Path).Param("after", after).MaxRetries(0).DoRaw(ctx)
-			if err = cmp.Or(err, json.Unmarshal(b, &w)); err == nil {
-				m.recordPolledSettings(w)
+			if err != nil {
+				return w, err
 			}
+			err = json.Unmarshal(b, &w)
 			return w, err
 		},
 		Tell: func(ctx context.Context, r upkeepapi.Report) error {

@@ -88,7 +88,7 @@ func (s Support) UnmetDependencies(settings map[string]bool) (unmet []string) {
 	return unmet
 }
 
-// Fields returns the package's control fields by name. Earlier releases read them, so their format must not change.
+// Fields returns the package's control fields by name. Peers of 0.2.0 read them, so their format must not change.
 func (s Support) Fields() map[string]string {
 	return map[string]string{
 		"Tripod-Apis":              s.Served.String(),

@@ -39,7 +39,7 @@ func runNodeJob(ctx context.Context, node hostapi.Target, job sitebackup.Job, pr
 
 	response, err := hostapi.Open(ctx, node, sitebackup.JobRoute, job)
 	if errors.Is(err, hostapi.ErrUnsupported) {
-		return nil, fmt.Errorf("%w: upgrade noded", err)
+		return nil, fmt.Errorf("%w: the node must run noded", err)
 	}
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)

@@ -56,7 +56,7 @@ func TestRun_ReportsFailures(t *testing.T) {
 		node fakeNode
 		is   error
 	}{
-		"upgrade noded":           {fakeNode{status: http.StatusNotFound}, hostapi.ErrUnsupported},
+		"must run noded":          {fakeNode{status: http.StatusNotFound}, hostapi.ErrUnsupported},
 		"has not answered":        {fakeNode{lines: "{}\n", hang: true}, errSilent},
 		"did not finish":          {fakeNode{lines: "{}\n"}, nil},
 		"end of JSON":             {fakeNode{lines: `{"done":true`}, nil},

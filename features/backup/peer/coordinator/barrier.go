@@ -63,7 +63,7 @@ func (s *barriers) join(nodes []string) (*barrier, []string) {
 	return b, tokens
 }
 
-// leave records the end of a job. A node of an earlier release ends its job without ever calling the barrier.
+// leave records the end of a job. A node of 0.2.0 ends its job without ever calling the barrier.
 func (s *barriers) leave(token string, jobErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

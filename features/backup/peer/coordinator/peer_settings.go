@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -47,7 +46,6 @@ func compareDestinations(ctx context.Context, own peerDestination, others map[st
 	destinations := []peerDestination{own}
 	for _, a := range health.Map(slices.Sorted(maps.Keys(others)), ask) {
 		switch {
-		case errors.Is(a.err, hostapi.ErrUnsupported): // Its release makes no backups, which the upgrade changes.
 		case a.err != nil:
 			unchecked = append(unchecked, feature.Unchecked(a.peer, "the backup destination of peer "+a.peer, a.err))
 		default:

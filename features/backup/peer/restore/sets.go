@@ -77,7 +77,7 @@ func (m *Manager) dumpSnapshot(ctx context.Context, id string, w io.Writer) erro
 		return m.sets.dumpSnapshot(ctx, id, w)
 	}
 	err := sitebackup.DumpSnapshot(ctx, leader, id, w)
-	if errors.Is(err, hostapi.ErrUnsupported) { // The leader has not been upgraded yet.
+	if errors.Is(err, hostapi.ErrUnsupported) { // The leader runs 0.2.0.
 		return m.sets.dumpSnapshot(ctx, id, w)
 	}
 	return err

@@ -12,7 +12,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/diagnostics/doctor"
-	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -96,9 +95,6 @@ func checkResponses(hosts []inspectedHost) (results []health.Result) {
 		case h.Err == nil:
 			results = append(results, health.CheckHosts.Pass(""))
 			continue
-		case errors.Is(h.Err, hostapi.ErrUnsupported):
-			reason = h.Err.Error()
-			results = append(results, health.CheckHosts.Pass(""))
 		case errors.Is(h.Err, errKubelet):
 			reason = h.Err.Error()
 			results = append(results, health.CheckHosts.Found(health.New(health.NodeRunsKubelet, h.Host.Name,

@@ -138,13 +138,12 @@ func TestRun_BlamesOnlyTheFaultyHost(t *testing.T) {
 		intercept func(hostclient.Host, any) error
 		want      []string
 	}{
-		"silent host":     {failHost("h1", syscall.EHOSTUNREACH, peer, node), []string{"host-unreachable h1"}},
-		"blocked port":    {failHost("h1", context.DeadlineExceeded, node), []string{"daemon-unreachable h1"}},
-		"stopped daemon":  {failHost("h4", syscall.ECONNREFUSED, node), []string{"daemon-unreachable h4"}},
-		"earlier release": {failHost("h1", hostapi.ErrUnsupported, peer, node), nil},
-		"small MTU":       {limitPacketsTo(3, 1400), []string{"mtu-mismatch h3"}},
-		"firewall":        {limitPacketsTo(3, 0), []string{"pod-traffic-blocked h3", "firewall-rule-suspected h3"}},
-		"slow response":   {changeInspection("h1", func(*doctor.Inspection) { time.Sleep(15 * time.Second) }), nil},
+		"silent host":    {failHost("h1", syscall.EHOSTUNREACH, peer, node), []string{"host-unreachable h1"}},
+		"blocked port":   {failHost("h1", context.DeadlineExceeded, node), []string{"daemon-unreachable h1"}},
+		"stopped daemon": {failHost("h4", syscall.ECONNREFUSED, node), []string{"daemon-unreachable h4"}},
+		"small MTU":      {limitPacketsTo(3, 1400), []string{"mtu-mismatch h3"}},
+		"firewall":       {limitPacketsTo(3, 0), []string{"pod-traffic-blocked h3", "firewall-rule-suspected h3"}},
+		"slow response":  {changeInspection("h1", func(*doctor.Inspection) { time.Sleep(15 * time.Second) }), nil},
 		"wrong clock": {changeInspection("h0", func(i *doctor.Inspection) {
 			i.Started, i.Finished = i.Started.Add(3*time.Second), i.Finished.Add(3*time.Second)
 		}), []string{"clock-offset h0"}},

@@ -20,7 +20,7 @@ func TestRun_ChecksTheVirtualIP(t *testing.T) {
 		"another machine":              {func(p probes) { p["h0"].Claimants, p["h1"].Claimants = []string{"x"}, []string{"h0", "x"} }, []string{"vip-conflict "}},
 		"static address on a follower": {func(p probes) { p["h2"].Configured = true }, []string{"vip-conflict h2"}},
 		"leader with two interfaces":   {func(p probes) { p["h0"].OwnMACs, p["h1"].Claimants = []string{"h0", "x"}, []string{"h0", "x"} }, nil},
-		"leader of an earlier release": {func(p probes) { delete(p, "h0") }, nil},
+		"leader without a probe":       {func(p probes) { delete(p, "h0") }, nil},
 	} {
 		c, all := newFakeCluster(3), probes{}
 		for _, host := range c.hosts.Peers {

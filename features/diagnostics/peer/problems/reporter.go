@@ -28,7 +28,12 @@ import (
 
 // problemsRoute is where a peer tells the others of problems that only it can see, so that `controld status` reports them on
 // every peer.
-var problemsRoute = hostapi.Define[query, json.RawMessage](hostapi.Spec{Path: "/tripod/v1/problems", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
+var problemsRoute = hostapi.Define[query, []health.Warning](hostapi.Spec{Path: "/tripod/v1/problems", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
+
+// query is only for peers of 0.2.0, which answer with bare messages unless Format is "warnings".
+type query struct {
+	Format string `query:"format"`
+}
 
 // answerTimeout is how long another peer may take to answer.
 const answerTimeout = 2500 * time.Millisecond
@@ -92,15 +97,15 @@ func (r *Reporter) Routes() []hostapi.Handler {
 }
 
 // serveProblems returns the problems of this host and of its leader tasks to another peer.
-func (r *Reporter) serveProblems(_ context.Context, q query) (json.RawMessage, error) {
+func (r *Reporter) serveProblems(_ context.Context, _ query) ([]health.Warning, error) {
 	if r.Starting() {
-		return encodeWarnings([]health.Warning{health.Newf(health.PeerStarting, r.Identity.Name, "peer %s is starting", r.Identity.Name)}, q)
+		return []health.Warning{health.Newf(health.PeerStarting, r.Identity.Name, "peer %s is starting", r.Identity.Name)}, nil
 	}
 	warnings := r.WithSince(append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...))
 	if waiting := r.Waiting(); waiting != "" {
 		warnings = append(warnings, health.Newf(health.PeerNotServing, r.Identity.Name, "peer %s is not serving: waiting for %s", r.Identity.Name, waiting))
 	}
-	return encodeWarnings(warnings, q)
+	return warnings, nil
 }
 
 // failingTasks returns a warning for each leader task that has failed. It omits tasks that are still starting, as all
@@ -135,12 +140,9 @@ func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatu
 // fetchPeerProblems fetches the problems of one peer. Only a refusal proves that the peer does not serve. After a timeout
 // or another error, its state is unknown.
 func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []health.Warning {
-	body, err := hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: url}, problemsRoute, wholeWarnings)
+	warnings, err := hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: url}, problemsRoute, query{Format: "warnings"})
 	if err == nil {
-		return decodeWarnings(body, name)
-	}
-	if errors.Is(err, hostapi.ErrUnsupported) {
-		return nil
+		return warnings
 	}
 	status, responded := errors.AsType[*hostapi.StatusError](err)
 	if errors.Is(err, syscall.ECONNREFUSED) || responded && status.Code == http.StatusServiceUnavailable {

@@ -70,7 +70,7 @@ func TestProblems_NodeWithoutServingCertificate(t *testing.T) {
 	}
 }
 
-func TestProblems_BetweenMixedVersions(t *testing.T) {
+func TestProblems_ArriveAsWholeWarnings(t *testing.T) {
 	var tracker health.Tracker
 	since := time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC)
 	local := []health.Warning{health.New(health.VIPLinkDown, "a", "no link")}
@@ -84,17 +84,7 @@ func TestProblems_BetweenMixedVersions(t *testing.T) {
 	}))
 	defer current.Close()
 	if got := fetchPeerProblems(t.Context(), current.Client(), "a", current.URL); !slices.Contains(got, want) {
-		t.Errorf("between current peers: got %v, want %v", got, want)
-	}
-	var messages []string
-	body, err := hostapi.Call(t.Context(), hostapi.Endpoint{Client: current.Client(), URL: current.URL}, problemsRoute, query{})
-	if err != nil || json.Unmarshal(body, &messages) != nil || !slices.Contains(messages, "no link") {
-		t.Errorf("to an earlier release: got %q, %v, want the message", messages, err)
-	}
-	earlier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode([]string{"no link"}) }))
-	defer earlier.Close()
-	if got := fetchPeerProblems(t.Context(), earlier.Client(), "b", earlier.URL); !slices.Equal(got, health.FromMessages(health.Unclassified, "b", "no link")) {
-		t.Errorf("from an earlier release: got %v, want one unclassified warning", got)
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

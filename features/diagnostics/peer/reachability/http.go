@@ -46,7 +46,7 @@ func (m *Monitor) results(ctx context.Context) results {
 }
 
 // Unreachable returns the address and error of each node that some peer has found unreachable and that no peer on another
-// host reaches, by node name. It ignores those of peerURLs that do not answer, such as peers of an earlier release.
+// host reaches, by node name. It ignores those of peerURLs that do not answer.
 func (m *Monitor) Unreachable(ctx context.Context, client *http.Client, peerURLs []string) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -86,17 +86,17 @@ func (m *Manager) probeHosts(ctx context.Context, hosts []host) (notes []string)
 	probe := func(ctx context.Context, h hostclient.Host) (sitepower.Status, error) {
 		return post(ctx, m.cfg, h, sitepower.Request{DryRun: true})
 	}
-	var old, silent []string
+	var kubelets, silent []string
 	for _, r := range hostclient.FanOut(ctx, endpoints, hostclient.Limits{Concurrency: 256}, probe) {
 		if errors.Is(r.Err, hostapi.ErrUnsupported) {
-			old = append(old, r.Host.Name)
+			kubelets = append(kubelets, r.Host.Name)
 		} else if r.Err != nil {
 			silent = append(silent, r.Host.Name)
 		}
 	}
 	const consequence = ", so their pods will not stop in order, and without a BMC they may stay on: "
-	if len(old) > 0 {
-		notes = append(notes, "these hosts run an earlier release"+consequence+summarize(old))
+	if len(kubelets) > 0 {
+		notes = append(notes, "these hosts do not run noded"+consequence+summarize(kubelets))
 	}
 	if len(silent) > 0 {
 		notes = append(notes, "these hosts do not answer"+consequence+summarize(silent))

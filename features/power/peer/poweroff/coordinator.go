@@ -181,7 +181,7 @@ func (p *participant) powersItselfOff() bool {
 	return p.isPeer() && p.peer.Self || slices.ContainsFunc(p.daemons, func(d *daemon) bool { return d.status.Active() })
 }
 
-// shutDownRemainingHosts uses the Machines of the hosts whose daemons are unreachable or too old.
+// shutDownRemainingHosts uses the Machines of the hosts that are unreachable or run kubelet.
 func (c *coordinator) shutDownRemainingHosts(ctx context.Context) {
 	control, err := c.cfg.Power()
 	if err != nil {

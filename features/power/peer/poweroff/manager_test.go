@@ -56,7 +56,7 @@ func testConfig(t *testing.T, nodes ...*corev1.Node) Config {
 				<-ctx.Done()
 				return sitepower.Status{}, hostapi.ErrUnreachable
 			}
-			if h.Name == "old" {
+			if h.Name == "kubelet" {
 				return sitepower.Status{}, hostapi.ErrUnsupported
 			}
 			if request.Phase >= sitepower.Nodes {
@@ -92,16 +92,16 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestStart_DoesNotWaitForDeadOrOldNodes(t *testing.T) {
+func TestStart_DoesNotWaitForDeadNodesOrKubelets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := []*corev1.Node{testNode("dead", "1", "True"), testNode("old", "1", "True")}
+		nodes := []*corev1.Node{testNode("dead", "1", "True"), testNode("kubelet", "1", "True")}
 		for i := range 200 {
 			nodes = append(nodes, testNode(fmt.Sprint("node", i), "1", "True"))
 		}
 		runManager(t, testConfig(t, nodes...), func(m *Manager) {
 			plan, err := m.start(t.Context(), powerapi.PoweroffRequest{Deadline: time.Hour, DryRun: true})
-			if notes := fmt.Sprint(plan.Notes); !strings.Contains(notes, "stay on: old") || !strings.Contains(notes, "stay on: dead") {
-				t.Errorf("got the notes %s, want the dead and the old node", notes)
+			if notes := fmt.Sprint(plan.Notes); !strings.Contains(notes, "stay on: kubelet") || !strings.Contains(notes, "stay on: dead") {
+				t.Errorf("got the notes %s, want the dead and the kubelet node", notes)
 			}
 			if must(t, err); m.Paused() {
 				t.Fatal("got a pause after a dry run, want none")
@@ -110,8 +110,8 @@ func TestStart_DoesNotWaitForDeadOrOldNodes(t *testing.T) {
 			must(t, err)
 			time.Sleep(20 * time.Second)
 			got := m.progress()
-			if !got.Done || len(got.Problems) != 2 || !strings.HasPrefix(got.Problems[0], "dead may still be on") || !strings.Contains(got.Problems[1], "earlier release") {
-				t.Errorf("got %+v, want the last phase, and the dead and the old node as problems", got)
+			if !got.Done || len(got.Problems) != 2 || !strings.HasPrefix(got.Problems[0], "dead may still be on") || !strings.Contains(got.Problems[1], hostapi.ErrUnsupported.Error()) {
+				t.Errorf("got %+v, want the last phase, and the dead and the kubelet node as problems", got)
 			}
 		})
 	})

@@ -14,18 +14,6 @@ import (
 // maxListedNames keeps the rest of a restore's output on the screen.
 const maxListedNames = 20
 
-// ReportReruns tells the operator which pods, Jobs and CronJobs of a snapshot have work that may have been done since.
-func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig string, out io.Writer) {
-	reportFailoverRisk(restored, out)
-	found, err := restorestate.FindReruns(ctx, restored, encryptionConfig)
-	lists := formatNameList("Unscheduled pods that run to completion, unless this host's present state shows them as finished", found.Pods) +
-		formatNameList("Unfinished Jobs", found.Jobs) + formatNameList("CronJobs, for their latest scheduled run", found.CronJobs)
-	if err != nil {
-		lists += fmt.Sprintf("  Pods, Jobs or CronJobs that cannot be read now, such as %s\n", firstError(err))
-	}
-	printSection(out, "This work may have been done after the snapshot", lists)
-}
-
 // preventReruns keeps Jobs, CronJobs and unscheduled pods from repeating their work, and names those that need a decision.
 func preventReruns(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
 	held, err := restorestate.PreventReruns(ctx, restored, replaced, encryptionConfig, time.Now())

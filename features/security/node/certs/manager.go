@@ -71,7 +71,7 @@ func nodeCertificates(client, serving *bootstrap.Manager) []pki.Certificate {
 // reportCertificates publishes the node's certificates in a Node annotation until ctx is cancelled. `controld
 // certificates` displays them, and the control plane does not retire a CA that signed one of them.
 func (m *Manager) reportCertificates(ctx context.Context, ownNode func() *v1.Node) {
-	// `controld networks` takes a Node without the report for an earlier release, so a new Node gets it at once.
+	// `controld networks` refuses a change while a Node lacks the report, so a new Node gets it at once.
 	for interval := 250 * time.Millisecond; delay.Sleep(ctx, interval); {
 		node := ownNode()
 		if node.UID == "" {

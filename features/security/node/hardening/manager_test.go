@@ -34,7 +34,7 @@ func TestStartupSecurity_PrefersPeerThenSavedCopy(t *testing.T) {
 		fails  bool
 	}{
 		"hardened while the node was down": {status: http.StatusOK, want: security.CIS},
-		"peer of an earlier release":       {status: http.StatusForbidden},
+		"peer denies the settings":         {status: http.StatusForbidden},
 		"role was deleted":                 {file: cis, status: http.StatusForbidden, want: security.CIS},
 		"no quorum":                        {file: cis, status: http.StatusServiceUnavailable, want: security.CIS},
 		"damaged copy":                     {file: "{", status: http.StatusOK, want: security.CIS},

@@ -26,7 +26,7 @@ func (m *Manager) createCSR(ctx context.Context, o securityapi.CSROptions) (secu
 			csr, err = s.Document.Authorities[0].RenewalRequest()
 			return s.Document, err
 		}
-		doc, csr, err = authorities.CARequestWithKeyType(s, o.Subject, o.KeyType)
+		doc, csr, err = authorities.CARequest(s, o.Subject, o.KeyType)
 		return doc, err
 	})
 	return securityapi.PEMData{PEM: string(csr)}, err

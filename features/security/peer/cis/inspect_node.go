@@ -29,7 +29,7 @@ func inspectNode(ctx context.Context, client *hostclient.Client, node hostclient
 	defer cancel()
 	response, err := hostapi.Open(fetchCtx, client.Target(node), evidence.NodeRoute, hostapi.None{})
 	if errors.Is(err, hostapi.ErrUnsupported) {
-		return nil, fmt.Errorf("%w: upgrade noded", err)
+		return nil, fmt.Errorf("%w: the node must run noded", err)
 	}
 	if err != nil {
 		return nil, err

@@ -98,7 +98,7 @@ func TestInspectNode(t *testing.T) {
 		name      string
 		status    int
 		wantError string
-	}{{"n1", 200, ""}, {"n2", 200, "not node n2"}, {"n1", 404, "upgrade noded"}, {"n1", 302, "302"}} {
+	}{{"n1", 200, ""}, {"n2", 200, "not node n2"}, {"n1", 404, "must run noded"}, {"n1", 302, "302"}} {
 		server, e := startServerWithCA(t, ca, &tls.Config{}, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != evidence.NodeRoute.Path {
 				w.WriteHeader(http.StatusUnauthorized)

@@ -105,7 +105,7 @@ func (m *Manager) preflight(ctx context.Context, want security.Settings) (blocke
 		case !p.reachable:
 			blockers = append(blockers, "peer "+p.name+" is down or unhealthy: repair or remove it (see `controld status`)")
 		case p.report.Format == 0 || p.report.Version != p.version:
-			blockers = append(blockers, "peer "+p.name+" is still starting or runs an earlier release: wait for it, or upgrade it")
+			blockers = append(blockers, "peer "+p.name+" is still starting: wait for it")
 		}
 	}
 	if err := m.deps.PrepareAPI(ctx, true); err != nil {
@@ -114,7 +114,7 @@ func (m *Manager) preflight(ctx context.Context, want security.Settings) (blocke
 	_, nodes, _, err := m.deps.Kube()
 	for _, n := range nodes {
 		if report, ok := nodeReport(n); !ok {
-			blockers = append(blockers, "node "+n.Name+" is still starting or runs an earlier release: wait for it, upgrade it, or delete its Node")
+			blockers = append(blockers, "node "+n.Name+" is still starting or does not run noded: wait for it, or delete its Node")
 		} else if report.HardeningBlocker != "" {
 			blockers = append(blockers, "node "+n.Name+" could not start pods after hardening: "+report.HardeningBlocker)
 		} else if why := security.PodEncryptionObstacle(n.Annotations); why != "" && want.PodEncryption == security.WireGuard {

@@ -241,11 +241,11 @@ func TestStatus_NamesPendingHostsWithReasons(t *testing.T) {
 
 func TestHarden_PreflightFailureChangesNothing(t *testing.T) {
 	for want, arrange := range map[string]func(*fakeCluster){
-		"peer b is down": func(c *fakeCluster) { c.peers[1].Reachable = false },
-		"peer c is still starting or runs an earlier release": func(c *fakeCluster) { c.peers[2].Version = "rolled back" },
-		"denied by a policy": func(c *fakeCluster) { c.failPrepareAPI(true, "denied by a policy") },
-		"the store is full":  func(c *fakeCluster) { c.failPrepareAPI(false, "the store is full") },
-		"node old is":        func(c *fakeCluster) { c.nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "old"}}} },
+		"peer b is down":           func(c *fakeCluster) { c.peers[1].Reachable = false },
+		"peer c is still starting": func(c *fakeCluster) { c.peers[2].Version = "rolled back" },
+		"denied by a policy":       func(c *fakeCluster) { c.failPrepareAPI(true, "denied by a policy") },
+		"the store is full":        func(c *fakeCluster) { c.failPrepareAPI(false, "the store is full") },
+		"node old is":              func(c *fakeCluster) { c.nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "old"}}} },
 		"node n could not start pods after hardening: no bridge support": func(c *fakeCluster) {
 			c.nodes = []*corev1.Node{reportingNode(t, "n", corev1.ConditionTrue, security.NodeReport{HardeningBlocker: "no bridge support"})}
 		},

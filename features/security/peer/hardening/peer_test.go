@@ -172,8 +172,8 @@ func TestPeer_AppliesCISProfileAndRestartsForChange(t *testing.T) {
 			got, _ = feed.Settings()
 			return feed.PeerReadyWithin(0) && got.Security != nil && got.Trust != nil && got.Networks != nil && got.Time != nil && got.Supply != nil
 		})
-		if *got.Security != security.NewRecord(settings) || got.Networks.CheckComplete() != nil || feed.NeedsPolling() {
-			t.Errorf("got %+v, the networks %s and polling %v; want %s without polling", got.Security, got.Networks, feed.NeedsPolling(), settings)
+		if *got.Security != security.NewRecord(settings) || got.Networks.CheckComplete() != nil {
+			t.Errorf("got %+v and the networks %s, want %s", got.Security, got.Networks, settings)
 		}
 		must(t, securityapi.NewClient(p.admin).RotateAuthorities(t.Context()))
 		poll.Until(t, peerTimeout, "the node has the new CAs, and the root CA ConfigMap has the same bundle", func() bool {

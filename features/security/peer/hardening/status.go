@@ -15,7 +15,7 @@ import (
 // peerReport is what a peer stores about itself.
 type peerReport struct {
 	Format int `json:"format"`
-	// Version exposes a report that was left behind when the peer was rolled back to an earlier release.
+	// Version exposes a report from before the last upgrade or rollback of the peer.
 	Version  string            `json:"version"`
 	Settings security.Settings `json:"settings"`
 	// Restarting is set from when the peer takes the disruption lock until it serves again.
