@@ -14,8 +14,7 @@ const (
 	Active State = "Active"
 	// Revoked leases cannot be renewed through Raft, but the holder's pods may still run.
 	Revoked State = "Revoked"
-	// RevokedExtended replaces Revoked for a lease with ArmedFor. A leader of release 29571a3 would wait only for
-	// Duration, but it leaves a lease in this state alone.
+	// RevokedExtended replaces Revoked for a lease with ArmedFor. Stored leases and peers of 0.2.0 use both states.
 	RevokedExtended State = "RevokedExtended"
 	// Fenced leases have provably expired.
 	Fenced State = "Fenced"

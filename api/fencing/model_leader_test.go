@@ -8,12 +8,7 @@ import (
 func (m *model) commit(lease Lease) { m.record, m.version = lease, m.version+1 }
 
 func (m *model) serveSync(req SyncRequest) (SyncResponse, error) {
-	current, leaseTime := m.record, m.leaseTime
-	if m.pickOldPeer() {
-		current, leaseTime = m.readByOldPeer(), 0
-		req.Armed, req.ArmedFor = req.Armed || m.oldPeerSeesArmed && req.IsArmed(), 0
-	}
-	next, write, err := Sync(current, req, m.wantedWitnesses(), m.newID())
+	next, write, err := Sync(m.record, req, m.wantedWitnesses(), m.newID())
 	if write {
 		if next.ID == m.record.ID && next.WitnessVersion != m.record.WitnessVersion {
 			m.seen["witness change"]++
@@ -23,16 +18,7 @@ func (m *model) serveSync(req SyncRequest) (SyncResponse, error) {
 		}
 		m.commit(next)
 	}
-	return SyncResponse{Lease: next, LeaseTime: leaseTime}, err
-}
-
-func (m *model) pickOldPeer() bool { return m.rand.IntN(modelPeers) < m.oldPeers }
-
-// readByOldPeer returns the record without the field that release 29571a3 drops when it decodes it.
-func (m *model) readByOldPeer() Lease {
-	lease := m.record
-	lease.ArmedFor = 0
-	return lease
+	return SyncResponse{Lease: next, LeaseTime: m.leaseTime}, err
 }
 
 // modelLeader acts on a copy of the record, which may be stale.
@@ -40,7 +26,6 @@ type modelLeader struct {
 	m       *model
 	clock   clock
 	stopped bool
-	old     bool // whether it runs release 29571a3
 	lease   Lease
 	version int
 	seenAt  time.Duration
@@ -48,7 +33,7 @@ type modelLeader struct {
 }
 
 func (m *model) startLeader() {
-	l := &modelLeader{m: m, old: m.pickOldPeer(), clock: m.newClock(), answers: map[string]WitnessStatus{}}
+	l := &modelLeader{m: m, clock: m.newClock(), answers: map[string]WitnessStatus{}}
 	m.leader = l
 	m.repeat(500*time.Millisecond, func() bool {
 		if !m.oneIn(4) {
@@ -64,9 +49,7 @@ func (l *modelLeader) read() {
 		l.seenAt, l.answers = l.clock(), map[string]WitnessStatus{}
 	}
 	l.lease, l.version = l.m.record, l.m.version
-	if l.old {
-		l.lease = l.m.readByOldPeer()
-	} else if l.m.leaderWaitsForSetting && l.lease.IsRevoked() {
+	if l.m.leaderWaitsForSetting && l.lease.IsRevoked() {
 		l.lease.ArmedFor = l.m.leaseTime
 	}
 	if l.m.ignorePreviousWitnesses {
@@ -85,13 +68,6 @@ func (l *modelLeader) update(unconditional bool, change func(*Lease)) {
 	})
 }
 
-func (l *modelLeader) seesRevoked() bool {
-	if l.old && !l.m.oldLeaderSeesRevoked {
-		return l.lease.State == Revoked
-	}
-	return l.lease.IsRevoked()
-}
-
 func (l *modelLeader) expiredAfter() time.Duration {
 	if l.m.noDriftAllowance {
 		return l.lease.LeaseTime() + l.m.margin
@@ -108,7 +84,7 @@ func (l *modelLeader) step() {
 		if l.lease.Silence(sinceSync, l.answers) >= Duration || m.lossy && m.oneIn(100) {
 			l.update(m.unconditionalRevocation, (*Lease).Revoke)
 		}
-	case l.seesRevoked():
+	case l.lease.IsRevoked():
 		l.askWitnesses()
 		if l.lease.FinalSilence(sinceSync, l.answers) >= l.expiredAfter() {
 			l.fence("fenced by lease")
@@ -130,9 +106,6 @@ func (l *modelLeader) fence(proof string) {
 		if r.ArmedFor > 0 {
 			m.seen["fenced with a longer lease time"]++
 		}
-		if l.old {
-			m.seen["fenced by an old leader"]++
-		}
 		r.State = Fenced
 		if m.pod != nil && (m.ignoreExemptions || !slices.Contains(r.Exempt, m.pod.uid)) {
 			r.Deleting, m.pod.replaced = []string{m.pod.uid}, true
@@ -141,7 +114,7 @@ func (l *modelLeader) fence(proof string) {
 }
 
 func (l *modelLeader) askWitnesses() {
-	m, answers, revoke := l.m, l.answers, l.seesRevoked()
+	m, answers, revoke := l.m, l.answers, l.lease.IsRevoked()
 	lease := LeaseRef{Node: modelNodeName, Lease: l.lease.ID}
 	for _, ref := range slices.Concat(l.lease.Witnesses, l.lease.PreviousWitnesses) {
 		m.send(peerHost, hostOf(ref), func() {

@@ -35,7 +35,6 @@ type modelNode struct {
 	off                      bool
 	offSince, pausedUntil    time.Duration
 	release, exempt, changed bool
-	old                      bool // whether the agent runs release 29571a3
 }
 
 func (m *model) boot() {
@@ -138,9 +137,6 @@ func (n *modelNode) sync() {
 }
 
 func (n *modelNode) applyAnswer(req SyncRequest, answer SyncResponse, sent time.Duration) {
-	if n.old {
-		answer.LeaseTime = 0
-	}
 	n.holder.Synced(req, answer, sent, n.clock())
 	if n.m.leaseTimeGrowsAtOnce {
 		n.holder.LeaseTime = n.holder.WantedLeaseTime

@@ -22,8 +22,6 @@ type variant struct {
 	ignoreExemptions        bool
 	leaseTimeGrowsAtOnce    bool
 	leaderWaitsForSetting   bool
-	oldPeerSeesArmed        bool
-	oldLeaderSeesRevoked    bool
 	noDriftAllowance        bool
 }
 
@@ -37,7 +35,7 @@ func TestModel_NeverTwoHolders(t *testing.T) {
 		}
 	}
 	for _, event := range []string{"fenced by lease", "fenced by BMC", "cleanup", "release", "witness change", "leader change", "restore", "pause", "reboot", "partition",
-		"fenced with a longer lease time", "fenced by an old leader", "agent downgrade"} {
+		"fenced with a longer lease time"} {
 		if seen[event] == 0 {
 			t.Errorf("no schedule had the event %q", event)
 		}
@@ -58,8 +56,6 @@ func TestModel_FindsViolationInBrokenVariants(t *testing.T) {
 		"IgnoreExemptions":        {margin: Margin, ignoreExemptions: true},
 		"LeaseTimeGrowsAtOnce":    {margin: Margin, leaseTimeGrowsAtOnce: true},
 		"LeaderWaitsForSetting":   {margin: Margin, leaderWaitsForSetting: true},
-		"OldPeerSeesArmed":        {margin: Margin, oldPeerSeesArmed: true},
-		"OldLeaderSeesRevoked":    {margin: Margin, oldLeaderSeesRevoked: true},
 		"NoDriftAllowance":        {margin: Margin, noDriftAllowance: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -82,7 +78,7 @@ func TestModel_ControlPlaneFaultsBlockNoPod(t *testing.T) {
 	for seed := first; seed < first+*schedules/10; seed++ {
 		m := newModel(seed, variant{margin: Margin}, seen)
 		m.lossy = false
-		m.run([]func(){m.changeLeader, m.stopControlPlane, m.changeWitnesses, m.toggleRelease, m.restore, m.changeLeaseTime, m.changePeerReleases, m.changeAgentRelease})
+		m.run([]func(){m.changeLeader, m.stopControlPlane, m.changeWitnesses, m.toggleRelease, m.restore, m.changeLeaseTime})
 		if seen["blocked write"] > 0 || seen["cleanup"] > 0 {
 			t.Fatalf("TRIPOD_TEST_SEED=%d: got events %v, want no blocked write and no cleanup", seed, seen)
 		}

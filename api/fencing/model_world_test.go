@@ -11,7 +11,6 @@ import (
 
 const (
 	scheduleLength = 90 * time.Second
-	modelPeers     = 3
 	// maxWriteDelay and clockSpread are the assumptions of decision 0034.
 	maxWriteDelay = 2300 * time.Millisecond
 	clockSpread   = 0.10
@@ -46,7 +45,6 @@ type model struct {
 	record    Lease
 	version   int
 	leaseTime time.Duration
-	oldPeers  int       // how many peers run release 29571a3, whose witnesses are the same as today's
 	pod       *modelPod // The pod that the API has bound to the node, if any.
 }
 
@@ -144,7 +142,7 @@ func (m *model) allFaults() []func() {
 	return []func(){
 		m.isolateHolder, m.partition, m.pauseHolder, m.reboot, m.restartWitness, m.changeWitnesses,
 		m.changeLeader, m.stopControlPlane, m.restore, m.toggleRelease, m.toggleExemption,
-		m.changeLeaseTime, m.changePeerReleases, m.changeAgentRelease, m.loseHolder,
+		m.changeLeaseTime, m.loseHolder,
 	}
 }
 
@@ -225,20 +223,6 @@ func (m *model) toggleExemption() { m.node.exempt, m.node.changed = !m.node.exem
 func (m *model) changeLeaseTime() {
 	choices := []time.Duration{Duration, Duration, 10 * time.Second, 20 * time.Second, 40 * time.Second}
 	m.leaseTime = choices[m.rand.IntN(len(choices))]
-}
-
-func (m *model) changePeerReleases() {
-	m.oldPeers = m.rand.IntN(modelPeers + 1)
-	m.changeLeader()
-}
-
-// changeAgentRelease upgrades or downgrades the agent. Release 29571a3 drops the lease times from the saved state.
-func (m *model) changeAgentRelease() {
-	n := m.node
-	if n.old = !n.old; n.old {
-		m.seen["agent downgrade"]++
-		n.holder.LeaseTime, n.holder.WantedLeaseTime = 0, 0
-	}
 }
 
 // loseHolder cuts the holder off for longer than any lease time.

@@ -43,8 +43,8 @@ func (cp ControlPlane) peers() []Peer {
 	return cp.Peers()
 }
 
-// requestSourceAddr returns the address from which a request was created. recorded is false if the request was received by a peer of
-// an earlier release.
+// requestSourceAddr returns the address from which a request was created. recorded is false for a stored request
+// that lacks the address.
 func (cp ControlPlane) requestSourceAddr(csr *certv1.CertificateSigningRequest) (addr netip.Addr, recorded bool) {
 	values := csr.Spec.Extra[cp.SourceKey]
 	if len(values) == 0 {

@@ -206,7 +206,7 @@ func TestMemoryMonitor_SmallestPeerDecides(t *testing.T) {
 		p, second := newTestPeer(480), raftfsm.Member{ID: 2, Name: "second"}
 		p.capacity = 8 << 30
 		p.others = []raftfsm.PeerStatus{{Member: second, Reachable: true}}
-		p.expectWarning(t, "with an earlier release", "")
+		p.expectWarning(t, "without a report of its memory", "")
 		p.others[0].Memory = raftfsm.MemoryUsage{Used: 520 << 20, Capacity: 1 << 30}
 		p.expectWarning(t, "with a small peer", health.ObjectsRefused)
 		p.others[0] = raftfsm.PeerStatus{Member: second}

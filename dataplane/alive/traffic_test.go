@@ -75,7 +75,6 @@ func TestTable_BriefPartitionLeavesNoHostSilent(t *testing.T) {
 	}
 }
 
-// Monitors of earlier releases send every hint to all hosts, twice.
 func TestTable_HintsAboutAllHostsAreWorkedOffWithinTheLimit(t *testing.T) {
 	addrs, now := simulatedAddrs(5000), time.Unix(1e9, 0)
 	tab := newTable(addrs[0], defaultFanout)

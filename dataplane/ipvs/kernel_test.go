@@ -66,8 +66,7 @@ func randomService(r *rand.Rand) *dataplane.Service {
 	return s
 }
 
-// checkKernel compares the Services' plans with what the netlink libraries read from the kernel. Earlier releases read
-// the kernel through these libraries after a rollback.
+// checkKernel compares the Services' plans with what the netlink libraries read from the kernel.
 func checkKernel(t *testing.T, b *Backend, services ...*dataplane.Service) {
 	t.Helper()
 	got, want := map[string]bool{}, map[string]bool{}

@@ -21,7 +21,7 @@ func TestNormalizeAPINames(t *testing.T) {
 	}
 }
 
-// An earlier release has no SNI certificate, and replaces its key without it.
+// The directory of an earlier release lacks the SNI certificate, or has one for a replaced key.
 func TestEnsureHost_RepairsSNICertificate(t *testing.T) {
 	d, h := newDir(t)
 	_, err := EnsureHost(d, h, time.Now())

@@ -167,7 +167,7 @@ func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
 	}
 }
 
-// Nodes of an earlier release choose without reports. No address may end up on two nodes, or on none that could serve it.
+// A node that has not received the reports chooses without them. No address may end up on two nodes, or on none that could serve it.
 func TestChoose_AgreesWithNodesThatIgnoreReports(t *testing.T) {
 	network := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 	old, mixed := aliveNodes(5), aliveNodes(5)

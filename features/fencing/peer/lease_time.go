@@ -15,7 +15,7 @@ const (
 	reconnectTime = 3 * time.Second
 )
 
-// storedLeaseTime has its own key, because release 29571a3 drops unknown fields when it rewrites the settings.
+// storedLeaseTime is stored under its own key, where 0.2.0 reads it too.
 type storedLeaseTime struct {
 	Format  int `json:"format"`
 	Seconds int `json:"seconds"`

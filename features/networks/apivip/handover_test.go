@@ -29,7 +29,7 @@ func TestVIPCandidates_OnlyPeersThatCanServeTheAddress(t *testing.T) {
 	self := add("self", "/linked").Member.ID
 	add("no link", "/without-vip")
 	add("not ready", "/starting")
-	add("older release", "/not-found")
+	add("error response", "/not-found")
 	add("nearly full disk", "/linked").DiskFree = 100 << 20
 	add("unreachable", "/linked").Reachable = false
 	add("non-voter", "/linked").Member.Voter = false

@@ -316,10 +316,10 @@ func TestRetirement_PodTokensStayValid(t *testing.T) {
 	trusted(false, "when all have one")
 }
 
-func TestRotation_BlockedByOlderPeer(t *testing.T) {
+func TestRotation_BlockedByPeerWithoutReport(t *testing.T) {
 	c := newCluster(t, "a", "b")
 	c.reconcilePeers("a") // b reports nothing
-	if err := c.newRotator("a").Change(t.Context(), Rotation); err == nil || !strings.Contains(err.Error(), "have not reported that they support CA rotation: b: ") {
+	if err := c.newRotator("a").Change(t.Context(), Rotation); err == nil || !strings.Contains(err.Error(), "have not reported their certificates: b: ") {
 		t.Fatalf("got %v, want an error that names peer b", err)
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
@@ -139,16 +137,6 @@ func TestAPINames_SurviveRotationJoinAndRestore(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestSitePKI_RefusedWithPeerOfEarlierRelease(t *testing.T) {
-	c := newSettledPair(t)
-	c.members["old"] = "old"
-	_, err := c.proposer.Propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(peerReportsKeyPrefix + "old"), Value: []byte(`{"id":"old","name":"old","generation":1}`)}})
-	c.noError(err)
-	c.expectRefusal(requesting(new([]byte)), "old: upgrade")
-	c.expectRefusal(changingNames("api.example.com", ""), "old: upgrade")
-	c.expectGeneration(1, 1)
 }
 
 func TestCARequest_KeepsTheSubjectUnderASiteCA(t *testing.T) {

@@ -54,7 +54,7 @@ func newManager(t *testing.T) manager {
 
 var setUpstream = sitedns.Change{Set: sitedns.Settings{Upstreams: []string{"192.0.2.1"}}}
 
-func TestChange_ReportsOlderNodes(t *testing.T) {
+func TestChange_ReportsKubelets(t *testing.T) {
 	m, want := newManager(t), []string{"node old " + errKubelet.Error()}
 	if got := m.warnings(t.Context()); got != nil {
 		t.Errorf("got %v without settings, want no warning", got)
