@@ -204,14 +204,16 @@ func TestBarrier_WaitsForEventsThatArriveOutOfOrder(t *testing.T) {
 	}
 }
 
-// blockedWriter accepts no data until unblocked is closed.
+// blockedWriter accepts only the readiness frame until unblocked is closed.
 type blockedWriter struct {
 	*httptest.ResponseRecorder
 	unblocked chan struct{}
 }
 
 func (w blockedWriter) Write(b []byte) (int, error) {
-	<-w.unblocked
+	if len(b) > 0 && b[0] != frameReadiness {
+		<-w.unblocked
+	}
 	return w.ResponseRecorder.Write(b)
 }
 
