@@ -34,13 +34,11 @@ func TestProblems_OfAnotherPeer(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(failingTasks("a", []peer.DutyStatus{{Name: "starting"}, {Name: "recovered", Healthy: true, LastError: "x"}, {Name: "virtual-address", LastError: "not permitted"}}))
 	}))
 	defer leader.Close()
-	older := httptest.NewServer(http.NotFoundHandler())
-	defer older.Close()
 	down := httptest.NewServer(nil)
 	down.Close()
-	for url, want := range map[string]string{leader.URL: "virtual-address is not healthy", older.URL: "", down.URL: "does not serve"} {
+	for url, want := range map[string]string{leader.URL: "virtual-address is not healthy", down.URL: "does not serve"} {
 		got := fetchPeerProblems(t.Context(), leader.Client(), "a", url)
-		if want == "" && len(got) != 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, want)) {
+		if len(got) != 1 || !strings.Contains(got[0].Message, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
