@@ -72,10 +72,7 @@ func (m *Manager) observeRollout(want networks.Networks, nextStart func() error)
 			serves := slices.ContainsFunc(reports, func(r authorities.Report) bool { return r.ID == id && r.Networks.Equal(want) })
 			return operations.ProgressOf(!serves, false)
 		},
-		Prepare: func(ctx context.Context) error {
-			if err := m.notifyNodesOfExpansion(ctx, want); err != nil {
-				return err
-			}
+		Prepare: func(context.Context) error {
 			return feature.UpdateIdentity(m.StateDir, func(id *peer.Identity) error {
 				id.Cluster = id.Cluster.WithNetworks(want)
 				return nil
