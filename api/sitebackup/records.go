@@ -108,6 +108,8 @@ type Restore struct {
 	Error    string   `json:"error,omitempty"`
 	// SizeBytes, if set, is the size of the new volume: the operator has chosen it, or a smaller volume was too small.
 	SizeBytes int64 `json:"sizeBytes,omitempty"`
+	// SectorBytes, if set, is the sector size that the operator has given for a raw block volume whose set does not record it.
+	SectorBytes int `json:"sectorBytes,omitempty"`
 }
 
 // Status is the output of `controld backup status`.

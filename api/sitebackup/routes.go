@@ -86,4 +86,6 @@ type RestoreTarget struct {
 	To   Claim `json:"to"`
 	// SizeBytes, if set, replaces the calculated size of the new volume.
 	SizeBytes int64 `json:"sizeBytes,omitempty"`
+	// SectorBytes, if set, is the sector size of a raw block volume whose set does not record it.
+	SectorBytes int `json:"sectorBytes,omitempty"`
 }

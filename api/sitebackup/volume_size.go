@@ -51,13 +51,20 @@ func (r Restore) VolumeBytes(fsType string) int64 {
 	return f.sizeFrom(size)
 }
 
-// CheckSize rejects a size that an operator cannot choose.
+// CheckSize rejects a size or sector size that an operator cannot choose.
 func (r Restore) CheckSize() error {
 	switch {
 	case r.SizeBytes != 0 && r.SizeBytes < r.Source.CapacityBytes:
 		return fmt.Errorf("--size must be at least the old size of PVC %s, which is %dMi", r.Source.Key(), roundUpToMiB(r.Source.CapacityBytes)/mib)
 	case r.SizeBytes > maxVolumeBytes:
 		return errors.New("--size must be at most 1Ei")
+	case r.SectorBytes == 0:
+	case r.SectorBytes != 512 && r.SectorBytes != 4096:
+		return errors.New("--sector-size must be 512 or 4096")
+	case !r.Source.Block:
+		return fmt.Errorf("PVC %s is not a raw block volume: leave out --sector-size", r.Source.Key())
+	case r.Source.Data.SectorBytes != 0 && r.Source.Data.SectorBytes != r.SectorBytes:
+		return fmt.Errorf("the set records sectors of %d bytes for PVC %s: leave out --sector-size", r.Source.Data.SectorBytes, r.Source.Key())
 	}
 	return nil
 }

@@ -63,6 +63,7 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 	c.Flags().StringVar(&volumes.to, "to", "", "with --pvc: name of the new PVC (default: the old name)")
 	c.Flags().StringVar(&volumes.storageClass, "storage-class", "", "with --pvc: StorageClass of the new PVC (default: the old class)")
 	c.Flags().StringVar(&volumes.size, "size", "", "with --pvc: size of the new volume, such as 20Gi (default: the old size, or more if the files need it)")
+	c.Flags().IntVar(&volumes.sectorBytes, "sector-size", 0, "with --pvc: sector size of a raw block volume, 512 or 4096, if the restore asks for it")
 	c.Flags().StringVar(&volumes.node, "node", "", "with --namespace: fill the volumes on this node without waiting for a pod")
 	c.Flags().BoolVar(&volumes.wait, "wait", false, "with --namespace: wait until the restored PVCs are bound")
 	c.Flags().BoolVar(&isSite, "site", false, "restore the whole site, on a host that is not a peer")
@@ -79,7 +80,7 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 // never select a larger restore.
 func checkBackupRestoreFlags(c *cobra.Command, isSite bool) error {
 	siteFlags := []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted"}
-	objectFlags, claimFlags := []string{"only-deleted", "exclude", "include"}, []string{"pvc", "to", "storage-class", "size"}
+	objectFlags, claimFlags := []string{"only-deleted", "exclude", "include"}, []string{"pvc", "to", "storage-class", "size", "sector-size"}
 	value := func(name string) string { return c.Flags().Lookup(name).Value.String() }
 	kind, rejected := "a namespace", slices.Concat(siteFlags, claimFlags)
 	switch {

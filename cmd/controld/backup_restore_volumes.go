@@ -36,6 +36,7 @@ const restoreStatusTimeout = 2 * time.Minute
 type volumeRestore struct {
 	objects                            namespaceRestore
 	from, to, storageClass, node, size string
+	sectorBytes                        int
 	wait                               bool
 
 	client  kubernetes.Interface
@@ -119,7 +120,8 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
 			return err
 		}
 	}
-	planned := sitebackup.Restore{Source: source, SizeBytes: target.SizeBytes}
+	target.SectorBytes = r.sectorBytes
+	planned := sitebackup.Restore{Source: source, SizeBytes: target.SizeBytes, SectorBytes: target.SectorBytes}
 	if err := planned.CheckSize(); err != nil {
 		return err
 	}
@@ -150,6 +152,9 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
 	}
 	if target.SizeBytes != 0 && r.started[0].SizeBytes != target.SizeBytes {
 		return errors.New("--size has had no effect: the volume is already filled, or the leader's release does not support it")
+	}
+	if target.SectorBytes != 0 && r.started[0].SectorBytes != target.SectorBytes {
+		return errors.New("--sector-size has had no effect: the volume is already filled, or the leader's release does not support it")
 	}
 	if isNew {
 		restoreclaim.SetSource(claim, r.started[0].Token, r.node)

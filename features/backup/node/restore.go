@@ -15,7 +15,7 @@ func restore(ctx context.Context, job sitebackup.RestoreJob, driver sitebackup.V
 	progress.setStep("restoring the data")
 	if job.Block && job.Data.SectorBytes == 0 {
 		var err error
-		if job.Data.SectorBytes, err = transfer.DetectSectorBytes(ctx, repository, job.Data.Snapshot); err != nil {
+		if job.Data.SectorBytes, err = transfer.DetectSectorBytes(ctx, repository, job.Data); err != nil {
 			return err
 		}
 	}

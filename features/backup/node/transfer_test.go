@@ -104,3 +104,20 @@ func TestRestore_RefusesAnotherSectorSize(t *testing.T) {
 		wantText(t, n.run(t.Context(), restoreOf(data)).Error, "has sectors of 4096 bytes, but this pool has sectors of 512")
 	}
 }
+
+func TestRestore_AsksForASectorSizeThatItCannotKnow(t *testing.T) {
+	n := startNode(t)
+	image := make([]byte, 16*4096)
+	copy(image[446:], "\x00\x00\x00\x00\x83\x00\x00\x00\x01\x00\x00\x00\x0f\x00\x00\x00") // The sectors 1 to 15 are a partition.
+	copy(image[510:], "\x55\xaa")
+	data := n.saveImage(t, blockView(t, image))
+	target := blockView(t, make([]byte, len(image)))
+	target.SectorBytes = 512
+	n.views["raw"] = target
+	wantText(t, n.run(t.Context(), restoreOf(data)).Error, "--sector-size")
+
+	data.SectorBytes = 512
+	if got := n.run(t.Context(), restoreOf(data)).Error; got != "" {
+		t.Errorf("got the error %q with a given size, want none", got)
+	}
+}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -131,6 +132,7 @@ func (m *Manager) run(ctx context.Context, r sitebackup.Restore, j *job) {
 	store(sitebackup.PhaseRunning, sitebackup.Progress{TotalBytes: size}, r.Error)
 	var lastStored time.Time
 	request := sitebackup.Job{Driver: j.Driver, Restore: &sitebackup.RestoreJob{Handle: j.Handle, Block: r.Source.Block, Data: r.Source.Data}}
+	request.Restore.Data.SectorBytes = cmp.Or(r.Source.Data.SectorBytes, r.SectorBytes)
 	err := m.sets.runJob(ctx, j.Node, request, func(progress sitebackup.Progress) {
 		if progress.Bytes > 0 && time.Since(lastStored) >= progressInterval {
 			store(sitebackup.PhaseRunning, progress, "")

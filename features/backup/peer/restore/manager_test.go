@@ -318,3 +318,48 @@ func TestServeSnapshot_ReportsALateError(t *testing.T) {
 		t.Errorf("got trailer %q and %v, want the damage in the trailer", got, err)
 	}
 }
+
+// rawSets has dataClaim as a raw block volume without a sector size, and records the sector size of each job.
+type rawSets struct {
+	fakeSets
+	sectorBytes *int
+}
+
+func (s rawSets) withSet(ctx context.Context, id string, use func(sitebackup.SetInfo) error) error {
+	return s.fakeSets.withSet(ctx, id, func(set sitebackup.SetInfo) error {
+		set.Volumes[0].Block = true
+		return use(set)
+	})
+}
+
+func (s rawSets) runJob(ctx context.Context, node string, job sitebackup.Job, progress func(sitebackup.Progress)) error {
+	*s.sectorBytes = job.Restore.Data.SectorBytes
+	return s.fakeSets.runJob(ctx, node, job, progress)
+}
+
+func TestStart_SectorSizeReachesTheJobOfAPendingPVC(t *testing.T) {
+	withRestore(t, func(t *testing.T, f *fixture) {
+		request := func(sectorBytes int) error {
+			target := sitebackup.RestoreTarget{From: dataClaim, To: dataClaim, SectorBytes: sectorBytes}
+			_, err := f.start(t.Context(), sitebackup.RestoreRequest{Set: "one", Targets: []sitebackup.RestoreTarget{target}})
+			return err
+		}
+		if err := request(4096); err == nil || !strings.Contains(err.Error(), "not a raw block volume") {
+			t.Errorf("got %v, want a refusal for a file system", err)
+		}
+		var got int
+		synctest.Wait()
+		f.sets = rawSets{fakeSets: fakeSets{f.results}, sectorBytes: &got}
+		f.claim.Spec.VolumeMode = new(corev1.PersistentVolumeBlock)
+		_, err := f.api.CoreV1().PersistentVolumeClaims(f.claim.Namespace).Update(t.Context(), f.claim, metav1.UpdateOptions{})
+		f.must(err)
+		if err := request(1000); err == nil || !strings.Contains(err.Error(), "512 or 4096") {
+			t.Errorf("got %v, want a refusal that names the sizes", err)
+		}
+		f.must(request(4096))
+		f.poll("v", false, sitebackup.PhaseRunning)
+		if got != 4096 {
+			t.Errorf("got a job with sectors of %d bytes, want 4096", got)
+		}
+	})
+}

@@ -59,6 +59,7 @@ func (m *Manager) recordFor(ctx context.Context, set sitebackup.Set, target site
 		return r, false, fmt.Errorf("%q is not a valid name for a PVC", to.Key())
 	}
 	r = sitebackup.Restore{Claim: to, Token: strings.ToLower(rand.Text()), Set: set.ID, Phase: sitebackup.PhaseWaiting, SizeBytes: target.SizeBytes}
+	r.SectorBytes = target.SectorBytes
 	if r.Source, err = restoreclaim.SavedVolume(set, target.From); err != nil {
 		return r, false, err
 	}
@@ -86,10 +87,10 @@ func (m *Manager) recordFor(ctx context.Context, set sitebackup.Set, target site
 		return r, false, err
 	case stored.Source.Data != r.Source.Data: // Its volume may already have that data.
 		return r, false, fmt.Errorf("PVC %s already exists and is being restored from PVC %s of set %s: repeat that restore, or delete the PVC first", to.Key(), stored.Source.Name, stored.Set)
-	case isStopped(stored):
-		r.SizeBytes = cmp.Or(r.SizeBytes, stored.SizeBytes)
-		return r, false, nil
-	case r.SizeBytes != 0 && r.SizeBytes != stored.SizeBytes && stored.Phase != sitebackup.PhaseSucceeded:
+	}
+	r.SizeBytes, r.SectorBytes = cmp.Or(r.SizeBytes, stored.SizeBytes), cmp.Or(r.SectorBytes, stored.SectorBytes)
+	isChanged := r.SizeBytes != stored.SizeBytes || r.SectorBytes != stored.SectorBytes
+	if isStopped(stored) || isChanged && stored.Phase != sitebackup.PhaseSucceeded {
 		return r, false, nil
 	}
 	return stored, true, nil
