@@ -140,6 +140,18 @@ func testUnsafeSettings(t *testing.T, c *cephtest.Cluster) {
 		c.Run(t, fix[0], fix[1:]...)
 	}
 	problems(0)
+
+	c.Run(t, "ceph", "config", "set", "global", "mon_osd_blocklist_default_expire", "600")
+	c.Run(t, "ceph", "config", "rm", "mon", "mon_osd_blocklist_default_expire")
+	if changed, err := c.Admin.RequireLongEvictions(t.Context()); changed || err == nil {
+		t.Errorf("got changed=%t and error %v, want an error for an administrator's short value", changed, err)
+	}
+	c.Run(t, "ceph", "config", "rm", "global", "mon_osd_blocklist_default_expire")
+	if changed, err := c.Admin.RequireLongEvictions(t.Context()); !changed || err != nil {
+		t.Errorf("got changed=%t and error %v, want Ceph's default replaced", changed, err)
+	}
+	problems(0)
+	testEvictionLasts(t, c)
 }
 
 func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {

@@ -2,7 +2,9 @@ package ceph
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -28,19 +30,14 @@ var (
 // UnsafeSettings describes the cluster's settings that put the volumes of a file system at risk when a client fails, each
 // with its fix. It sees only Ceph's configuration database, not the daemons' configuration files.
 func (c Client) UnsafeSettings(ctx context.Context) (problems []string, _ error) {
-	out, err := c.run(ctx, "ceph", "config", "get", "mon", evictionDurationOption)
+	short, err := c.describeShortEvictions(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
+		return nil, err
 	}
-	seconds, err := strconv.ParseFloat(strings.TrimSpace(out), 64)
-	if err != nil {
-		return nil, fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
+	if short != "" {
+		problems = append(problems, short)
 	}
-	if seconds < evictionDuration.Seconds() {
-		problems = append(problems, fmt.Sprintf("Ceph blocks an evicted client for only %.0f minutes, so a frozen host could overwrite "+
-			"newer data in a shared volume: run `ceph %s`", seconds/60, strings.Join(lengthenEvictions, " ")))
-	}
-	out, err = c.run(ctx, "ceph", "config", "get", "mds", deferEvictionOption)
+	out, err := c.run(ctx, "ceph", "config", "get", "mds", deferEvictionOption)
 	if err := except(syscall.ENOENT, err); err != nil {
 		return nil, fmt.Errorf("read Ceph's option %s: %w", deferEvictionOption, err)
 	}
@@ -49,4 +46,41 @@ func (c Client) UnsafeSettings(ctx context.Context) (problems []string, _ error)
 			"the shared volumes indefinitely: run `ceph %s`", strings.Join(evictAtOnce, " ")))
 	}
 	return problems, nil
+}
+
+// describeShortEvictions returns "" if Ceph blocks an evicted client long enough.
+func (c Client) describeShortEvictions(ctx context.Context) (string, error) {
+	out, err := c.run(ctx, "ceph", "config", "get", "mon", evictionDurationOption)
+	if err != nil {
+		return "", fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
+	}
+	seconds, err := strconv.ParseFloat(strings.TrimSpace(out), 64)
+	if err != nil {
+		return "", fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
+	}
+	if seconds >= evictionDuration.Seconds() {
+		return "", nil
+	}
+	return fmt.Sprintf("Ceph blocks an evicted client for only %.0f minutes, so a frozen host could overwrite "+
+		"newer data in a shared volume: run `ceph %s`", seconds/60, strings.Join(lengthenEvictions, " ")), nil
+}
+
+// RequireLongEvictions replaces Ceph's default for the duration of an eviction, because nothing else can lengthen the entries
+// that Ceph adds. It changes no value that an administrator has set, and returns an error with the fix if that is too short.
+func (c Client) RequireLongEvictions(ctx context.Context) (changed bool, _ error) {
+	short, err := c.describeShortEvictions(ctx)
+	if err != nil || short == "" {
+		return false, err
+	}
+	settings, err := query[[]setting](ctx, c, "ceph", "config", "dump")
+	if err != nil {
+		return false, fmt.Errorf("read Ceph's settings: %w", err)
+	}
+	if slices.ContainsFunc(settings, func(s setting) bool { return s.Name == evictionDurationOption }) {
+		return false, errors.New(short)
+	}
+	if err := c.ceph(ctx, lengthenEvictions...); err != nil {
+		return false, fmt.Errorf("%s (%w)", short, err)
+	}
+	return true, nil
 }

@@ -47,11 +47,16 @@ func (m *Manager) attach(ctx context.Context, request cephapi.AttachRequest) (ce
 		// A request that has stalled while the volume moved must not revoke the next node.
 		err = volumes.Revoke(ctx, volume, func(other ceph.Attachment) bool { return other != a && stillAttached() == nil })
 	}
-	if err == nil {
-		err = stillAttached()
-	}
 	if err != nil {
 		return cephapi.Access{}, err // The node releases the attachment, whose key it never gets.
+	}
+	if !exclusive && pool == cephapi.Shared {
+		if err := m.checkMayShare(ctx, a); err != nil {
+			return cephapi.Access{}, err
+		}
+	}
+	if err := stillAttached(); err != nil {
+		return cephapi.Access{}, err
 	}
 	return access, nil
 }

@@ -124,6 +124,7 @@ func (a attacher) runNext(term context.Context) bool {
 			a.queue.Add(attacherTask{copies: true})
 			_ = errors.Join(a.ensureClasses(ctx, c), a.refresh(ctx)) // The status reports a Ceph cluster that does not answer.
 			a.cleanUp(term, c, "cannot adjust Ceph's settings", applySettings)
+			a.cleanUp(term, c, "cannot protect shared volumes from evicted clients", a.lengthenEvictions)
 			a.cleanUp(term, c, "cannot revoke the Ceph attachments of deleted nodes", a.revokeOrphans)
 			a.cleanUp(term, c, "cannot take released clients off Ceph's blocklist", func(ctx context.Context, c connection) error { return c.client().FinishReleases(ctx, time.Now()) })
 			a.cleanUp(term, c, "cannot remove the Ceph snapshots of earlier backups", a.removeOldCapturesIfOwner)
