@@ -20,7 +20,7 @@ var (
 	})
 	CephVolumeAtRisk = define(Definition{
 		Code: "ceph-volume-at-risk", Severity: SeverityWarning, Title: "Shared volumes on Ceph are not fully protected",
-		Page: "storage/ceph-operations.md#solve-problems", NextStep: "Change the setting of Ceph, or replace the PVC, as the message says.",
+		Page: "storage/ceph-operations.md#solve-problems", NextStep: "Change the setting of Ceph, or stop the volume's pods once, as the message says.",
 	})
 	CephClientProblem = define(Definition{
 		Code: "ceph-client-problem", Severity: SeverityWarning, Title: "A host cannot use volumes on Ceph", Page: "storage/ceph-operations.md#solve-problems",

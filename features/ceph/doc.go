@@ -10,6 +10,20 @@
 // Volume names must be unique in the Ceph cluster. The monitors' config-key store has a
 // record of each volume, snapshot and capture for a backup below tripod/volumes, tripod/snapshots and tripod/captures.
 //
+// # Migration
+//
+// Ceph's clone command, which Tripod 0.2.0 used, leaves a copy in the RADOS namespace of its source. FileSystem.Migrate copies an
+// unused volume's files to a new namespace, in a second directory of the same subvolume, and then exchanges the directories. The
+// volume keeps its path, and its snapshots stay in the old namespace.
+//
+//  1. Migrate creates an empty directory, records the attempt below tripod/migrations, and then checks that the volume has no
+//     user. Grant creates its user, and a backup its record, before they look for attempts. So at least one sees the other.
+//  2. Migrate commits by moving the old files into that empty directory, and anyone aborts by removing it. The metadata
+//     server lets only one of the two succeed, so a deposed leader cannot commit late.
+//  3. Whoever finds the directory occupied gives the copy the volume's path. The old files are removed last.
+//
+// The volume's record has no location from before the commit until after it, so every release asks the manager meanwhile.
+//
 // # Access
 //
 // Each Attachment has a Ceph user of its own, client.tripod.VOLUME.ID.NODE, which can use only that volume. The addresses

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,10 +40,14 @@ type Location struct {
 	Namespace string `json:"pool_namespace"`
 }
 
+// group returns the directory of all subvolumes. The path has the form GROUP/SUBVOLUME/UUID.
+func (l Location) group() string { return path.Dir(path.Dir(l.Path)) }
+
 type subvolume struct {
 	Location
-	State string
-	Quota json.RawMessage `json:"bytes_quota"` // a number, or "infinite"
+	State     string
+	UsedBytes int64           `json:"bytes_used"`
+	Quota     json.RawMessage `json:"bytes_quota"` // a number, or "infinite"
 }
 
 // subvolume returns a complete volume, or ErrNotFound or ErrCopying.
@@ -55,6 +60,13 @@ func (f FileSystem) subvolume(ctx context.Context, volume string) (subvolume, er
 	case failedWith(err, syscall.ENOENT): // Ceph returns the same error for a missing file system.
 		if err := f.Client.ceph(ctx, "fs", "get", f.Name); err != nil {
 			return s, fmt.Errorf("look for the volume %s in the file system %s: %w", volume, f.Name, err)
+		}
+		migrations, err := f.migrations(ctx, volume)
+		if err != nil {
+			return s, err
+		}
+		if len(migrations) > 0 {
+			return s, volumeError(volume, errSwitching)
 		}
 		return s, volumeError(volume, ErrNotFound)
 	case failedWith(err, syscall.EAGAIN):
@@ -124,8 +136,11 @@ func (f FileSystem) Expand(ctx context.Context, volume string, size int64) error
 	return nil
 }
 
-// Delete implements Volumes. It cancels an unfinished copy.
+// Delete implements Volumes. It cancels an unfinished copy or migration.
 func (f FileSystem) Delete(ctx context.Context, volume string) error {
+	if err := f.FinishMigrations(ctx, volume); err != nil { // Ceph would keep their directories for as long as a snapshot.
+		return err
+	}
 	_, err := f.subvolume(ctx, volume)
 	switch {
 	case errors.Is(err, ErrNotFound):
@@ -194,7 +209,7 @@ func (f FileSystem) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	return nil
 }
 
-// Locate returns where a volume's data is. The result never changes.
+// Locate returns where a volume's data is. Only Migrate changes the result.
 func (f FileSystem) Locate(ctx context.Context, volume string) (Location, error) {
 	s, err := f.subvolume(ctx, volume)
 	return s.Location, err
@@ -212,14 +227,21 @@ func (f FileSystem) Grant(ctx context.Context, a Attachment) (Access, error) {
 	return f.GrantAt(ctx, a, at)
 }
 
-// GrantAt is like Grant, but needs only the monitors. After a host has failed, the manager takes longer to return.
+// GrantAt is like Grant, but needs only the monitors, unless the volume is being migrated. After a host has failed, the manager
+// takes longer to return.
 func (f FileSystem) GrantAt(ctx context.Context, a Attachment, at Location) (Access, error) {
 	if err := cmp.Or(a.check(), checkLocation(f.Name, a.Volume)); err != nil {
 		return Access{}, err
 	}
 	user, err := f.Client.createUser(ctx, a, "allow r fsname="+f.Name, "mds", fmt.Sprintf("allow rw fsname=%s path=%q", f.Name, at.Path),
 		"osd", fmt.Sprintf("allow rw pool=%q namespace=%q", at.Pool, at.Namespace))
-	return Access{Client: user, Path: at.Path}, err
+	if err != nil {
+		return Access{}, err
+	}
+	if err := f.keepAt(ctx, a.Volume, at); err != nil {
+		return Access{}, err
+	}
+	return Access{Client: user, Path: at.Path}, nil
 }
 
 // Revoke implements Volumes. The metadata servers drop a session as soon as its client is on the blocklist.

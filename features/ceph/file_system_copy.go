@@ -2,18 +2,12 @@ package ceph
 
 import (
 	"context"
-	"crypto/rand"
 	_ "embed"
 	"encoding/json"
 	"fmt"
 	"path"
-	"slices"
 	"strconv"
-	"strings"
 	"syscall"
-	"time"
-
-	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
 // copyScript replaces `ceph fs subvolume snapshot clone`, which drops extended attributes, ACLs, special files, hard links
@@ -22,13 +16,8 @@ import (
 //go:embed file_system_copy.py
 var copyScript string
 
-// copyOptions let the script read and write ACLs, and files of any owner.
-var copyOptions = []string{ACLOption, "--client-permissions=false", "--log-file=", "--admin-socket="}
-
 // maxConcurrentCopies limits the leader's memory. Each copy is a CephFS client, with a cache of up to 200 MiB.
 const maxConcurrentCopies = 4
-
-const copyCleanupTimeout = 30 * time.Second
 
 var runningCopies = make(chan struct{}, maxConcurrentCopies)
 
@@ -46,17 +35,7 @@ func (f FileSystem) copySnapshot(ctx context.Context, from Snapshot, volume stri
 	if err := f.removeUnfinishedCopiesOf(ctx, volume); err != nil {
 		return err
 	}
-	partial := partialSubvolumePrefix(volume) + strings.ToLower(rand.Text())
-	copiesInProgress.Store(partial, true)
-	defer copiesInProgress.Delete(partial)
-	err := f.fillAndRename(ctx, from, partial, volume, size)
-	if err == nil {
-		return nil
-	}
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), copyCleanupTimeout)
-	defer cancel()
-	_ = f.endCopySessions(cleanup, func(name string) bool { return name == partial }) // RemoveAbandonedCopies tries again.
-	return err
+	return f.withSession(ctx, volume, func(partial string) error { return f.fillAndRename(ctx, from, partial, volume, size) })
 }
 
 // fillAndRename sets the quota last, because the source may have exceeded its own.
@@ -68,12 +47,11 @@ func (f FileSystem) fillAndRename(ctx context.Context, from Snapshot, partial, v
 	if err != nil {
 		return err
 	}
-	group := path.Dir(path.Dir(target.Path)) // The path has the form GROUP/SUBVOLUME/UUID.
-	user, err := f.copyUser(ctx)
+	copier, err := f.newScript(ctx, copyScript, partial, target.group())
 	if err != nil {
 		return err
 	}
-	out, err := f.runCopyScript(ctx, user, "copy", group, from, partial, path.Base(target.Path))
+	out, err := runCopyStep(ctx, copier, "copy", from, partial, path.Base(target.Path))
 	if err != nil {
 		return err
 	}
@@ -87,24 +65,12 @@ func (f FileSystem) fillAndRename(ctx context.Context, from Snapshot, partial, v
 	if err := f.Client.ceph(ctx, f.command("subvolume resize", partial, strconv.FormatInt(max(size, source.Quota), 10))...); err != nil {
 		return err
 	}
-	_, err = f.runCopyScript(ctx, user, "publish", group, from, partial, strconv.FormatUint(source.SnapshotID, 10), volume)
+	_, err = runCopyStep(ctx, copier, "publish", from, partial, strconv.FormatUint(source.SnapshotID, 10), volume)
 	return err
 }
 
-// copyUser returns the user that all copies share. The peers' own user needs no rights in the file system.
-//
-// It is not limited to a path, because Ceph 16 then denies it the files of a snapshot whose directory has been deleted.
-func (f FileSystem) copyUser(ctx context.Context) (Client, error) {
-	monitor := fmt.Sprintf(`allow r fsname=%s, allow command "config-key set" with key prefix %[2]q, `+
-		`allow command "config-key rm" with key prefix %[2]q`, f.Name, copyClientPrefix)
-	return f.Client.ensureUser(ctx, copyUserPrefix+f.Name,
-		"mon", monitor, "mds", "allow rw fsname="+f.Name, "osd", "allow rw tag cephfs data="+f.Name)
-}
-
-func (f FileSystem) runCopyScript(ctx context.Context, user Client, step, group string, from Snapshot, args ...string) (string, error) {
-	python := hosttool.Tool{Name: "python3", Package: "ceph-common", Input: string(user.Key)}
-	start := []string{"-I", "-c", copyScript, step, copyClientPrefix, group, from.Volume, from.Name}
-	out, err := python.Run(ctx, slices.Concat(start, args, user.Options(), copyOptions, []string{"--client-fs=" + f.Name})...)
+func runCopyStep(ctx context.Context, copier script, step string, from Snapshot, args ...string) (string, error) {
+	out, err := copier.run(ctx, step, append([]string{from.Volume, from.Name}, args...)...)
 	if failedWith(err, syscall.ENOENT) {
 		return "", snapshotNotFound(from)
 	}

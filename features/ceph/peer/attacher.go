@@ -97,6 +97,7 @@ func (a attacher) run(ctx context.Context) error {
 		defer func() { _ = informer.RemoveEventHandler(handler) }() // It fails only for an unknown handler.
 	}
 	a.queue.Add(attacherTask{})
+	workers.Go(func() { a.isolateVolumes(ctx) })
 	for range attacherWorkers {
 		workers.Go(func() {
 			for a.runNext(ctx) {

@@ -95,6 +95,13 @@ func (m *Manager) RunJob(ctx context.Context, node string, job sitebackup.Job, s
 		if err := v.connection.client().WriteCaptureRecord(ctx, v.capture, ceph.CaptureRecord{Pool: v.record.Pool, Volume: v.name}); err != nil {
 			return err
 		}
+		if v.record.Pool != cephapi.Shared {
+			continue
+		}
+		// A switch between the snapshot and its upload would show the reader an unfinished copy.
+		if err := v.connection.fileSystem().SettleMigrations(ctx, v.name); err != nil {
+			return err
+		}
 	}
 	return send()
 }

@@ -99,7 +99,7 @@ func TestShortEvictions_AreRefusedAndReported(t *testing.T) {
 
 func TestReportUnusablePools_NamesAClassThatTheUserCannotUse(t *testing.T) {
 	for code, want := range map[syscall.Errno]string{syscall.ENOENT: "", syscall.EACCES: "whether the class shared works"} {
-		fakeprogram.Install(t, "ceph", fmt.Sprintf(`*"subvolume info"*) exit %d;;`, code))
+		fakeprogram.Install(t, "ceph", fmt.Sprintf(`*"subvolume info"*) exit %d;; *"config-key dump"*) echo {};;`, code))
 		var reported string
 		connection{FileSystem: "fs"}.reportUnusablePools(t.Context(), func(message string) { reported += message })
 		wantText(t, code.Error(), reported, want)

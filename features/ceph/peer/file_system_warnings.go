@@ -1,13 +1,13 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/tripod-cluster/tripod/api/health"
-	"github.com/tripod-cluster/tripod/features/ceph"
 )
 
 // fileSystemWarnings describes the problems of shared volumes that Ceph does not report.
@@ -51,24 +51,31 @@ func (c connection) settingsWarnings(ctx context.Context) (warnings []health.War
 	return []health.Warning{health.Newf(health.CephVolumeAtRisk, "", "%s", strings.Join(problems, "; ")).WithSubject("settings")}
 }
 
-// isolationWarnings names the copies that have the RADOS namespace of another volume, as those of Ceph's manager do.
+// isolationWarnings names the volumes that the leader has yet to migrate.
 func (c connection) isolationWarnings(ctx context.Context) (warnings []health.Warning) {
+	states, err := c.client().ExposedVolumes(ctx)
+	if err != nil {
+		return []health.Warning{unknownWarning("isolation", "whether the volumes are isolated", err)}
+	}
 	records, err := c.client().VolumeRecords(ctx, "")
 	if err != nil {
 		return []health.Warning{unknownWarning("isolation", "whether the volumes are isolated", err)}
 	}
-	maps.DeleteFunc(records, func(_ string, r ceph.VolumeRecord) bool { return r.Location == nil })
 	volumesIn := map[string]int{}
 	for _, r := range records {
-		volumesIn[r.Location.Namespace]++
+		if r.Location != nil {
+			volumesIn[r.Location.Namespace]++
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(records)) {
-		r := records[name]
-		if volumesIn[r.Location.Namespace] == 1 || strings.HasSuffix(r.Location.Namespace, "_"+name) { // Ceph names it after the source.
+		r, state := records[name], states[name]
+		if state == "" && (r.Location == nil || volumesIn[r.Location.Namespace] == 1) {
 			continue
 		}
-		warnings = append(warnings, health.Newf(health.CephVolumeAtRisk, "", "the volume %s of the PVC %s is a copy that has the RADOS "+
-			"namespace of its source, so root on a node with one of them can reach both: replace the PVC with a clone of it", name, r.Claim).WithSubject(name))
+		const format = "the volume %s of the PVC %s shares its RADOS namespace with another volume or its snapshots, " +
+			"so root on a node that mounts it can reach their data; %s"
+		state = cmp.Or(state, "the leader has not begun to migrate it: if this lasts after the upgrade, see the leader's journal")
+		warnings = append(warnings, health.Newf(health.CephVolumeAtRisk, "", format, name, r.Claim, state).WithSubject(name))
 	}
 	return warnings
 }

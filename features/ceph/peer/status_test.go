@@ -157,14 +157,14 @@ func TestWarnings_SayThatTheFirstCheckIsOutstanding(t *testing.T) {
 	wantText(t, "warnings", strings.Join(health.Messages(newConnectedManager(t, connection{}).warnings()), "\n"), "not known yet")
 }
 
-func TestIsolationWarnings_NameACopyInItsSourcesNamespace(t *testing.T) {
+func TestIsolationWarnings_NameTheVolumesThatShareANamespace(t *testing.T) {
 	var keys []string
 	for volume, namespace := range map[string]string{"source": "source", "old-copy": "source", "new-copy": "new-copy.partial-a", "orphan": "gone"} {
 		keys = append(keys, fmt.Sprintf(`"tripod/volumes/%s": %q`, volume, `{"location": {"pool_namespace": "fsvolumens_`+namespace+`"}}`))
 	}
-	fakeprogram.Install(t, "ceph", `*) printf %s '{"tripod/volumes/block": "{}", `+strings.Join(keys, ",")+`}';;`)
-	if got := (connection{}).isolationWarnings(t.Context()); len(got) != 1 || got[0].Subject != "old-copy" {
-		t.Errorf("got %+v, want one warning for old-copy", got)
+	fakeprogram.Install(t, "ceph", `*tripod/exposed*) echo '{}';; *) printf %s '{"tripod/volumes/block": "{}", `+strings.Join(keys, ",")+`}';;`)
+	if got := (connection{}).isolationWarnings(t.Context()); len(got) != 2 || got[0].Subject != "old-copy" || got[1].Subject != "source" {
+		t.Errorf("got %+v, want warnings for old-copy and source", got)
 	}
 }
 

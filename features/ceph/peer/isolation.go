@@ -1,0 +1,238 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/features/ceph"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+)
+
+const (
+	// Only an earlier release makes volumes share a namespace, so a cluster without any is rarely checked.
+	exposedInterval, isolatedInterval = time.Minute, time.Hour
+	// migrationRetryDelay keeps a copy that always fails from loading Ceph permanently.
+	migrationRetryDelay = 15 * time.Minute
+	surveyTimeout       = 10 * time.Minute
+)
+
+// These continue a warning about an exposed volume.
+const (
+	stateWaiting = "the leader will copy it to a namespace of its own"
+	stateCopying = "the leader is copying it to a namespace of its own, and starts again if a pod or a backup uses it meanwhile"
+	stateInUse   = "the leader copies it to a namespace of its own when it is unused: stop its pods once, until this warning ends"
+)
+
+// isolator migrates the shared volumes that have the RADOS namespace of another, one at a time.
+type isolator struct {
+	provisioner *Provisioner
+	// allowed is the argument of FileSystem.Migrate.
+	allowed  func(context.Context) error
+	failures map[string]migrationFailure
+}
+
+type migrationFailure struct {
+	err error
+	at  time.Time
+}
+
+// isolateVolumes runs until ctx ends.
+func (a attacher) isolateVolumes(ctx context.Context) {
+	i := isolator{provisioner: a.Provisioner, allowed: a.checkMayMigrate, failures: map[string]migrationFailure{}}
+	for failures := 0; ; {
+		isolated, err := a.isolateIfOwner(ctx, i)
+		if err == nil {
+			failures = 0
+		} else if failures++; failures%30 == 2 && ctx.Err() == nil {
+			a.Log.Warn("cannot check or isolate the shared volumes; retrying", "err", err)
+		}
+		interval := exposedInterval
+		if isolated {
+			interval = isolatedInterval
+		}
+		if !delay.Sleep(ctx, interval) {
+			return
+		}
+	}
+}
+
+func (a attacher) isolateIfOwner(ctx context.Context, i isolator) (isolated bool, _ error) {
+	c, err := a.connection()
+	if errors.Is(err, errNotConnected) {
+		return false, nil
+	}
+	if err != nil || c.FileSystem == "" || c.MonitorKey != "" {
+		return false, err
+	}
+	c.callTimeout = attacherTimeout
+	if owns, err := a.ownsCeph(ctx, c); err != nil || !owns {
+		return false, err
+	}
+	return i.run(ctx, c)
+}
+
+// checkMayMigrate returns an error if a peer may run a release that would attach a volume during its migration.
+func (m *Manager) checkMayMigrate(ctx context.Context) error {
+	if err := m.Operations.Check(ctx, operation.StorageChange); err != nil {
+		return err
+	}
+	members := m.Raft.Members()
+	for _, member := range members {
+		if member.Version != members[0].Version {
+			return fmt.Errorf("the peers %s and %s run different releases: upgrade all peers", members[0].Name, member.Name)
+		}
+	}
+	return nil
+}
+
+// run migrates all exposed volumes that it can, and reports whether nothing is left to do.
+func (i isolator) run(ctx context.Context, c connection) (isolated bool, _ error) {
+	// A volume whose leftovers cannot be removed must not hold up the others, or the status.
+	unfinished, finishErr := i.finishInterrupted(ctx, c)
+	for {
+		exposed, err := i.findExposed(ctx, c)
+		if err != nil {
+			return false, errors.Join(finishErr, err)
+		}
+		states := map[string]string{}
+		for _, volume := range exposed {
+			states[volume] = stateWaiting
+		}
+		migrated := false
+		for _, volume := range exposed {
+			if migrated = !unfinished[volume] && i.migrate(ctx, c, volume, states); migrated {
+				break // Its source may no longer be exposed.
+			}
+		}
+		if !migrated {
+			err := errors.Join(finishErr, publishStates(ctx, c, states))
+			return len(exposed) == 0 && err == nil, err
+		}
+	}
+}
+
+// finishInterrupted returns the volumes for which it has failed.
+func (i isolator) finishInterrupted(ctx context.Context, c connection) (unfinished map[string]bool, _ error) {
+	volumes, err := c.fileSystem().MigratingVolumes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	unfinished = map[string]bool{}
+	var failures []error
+	for _, volume := range volumes {
+		err := i.provisioner.runIfIdle(ctx, volume, func(ctx context.Context) error { return c.fileSystem().FinishMigrations(ctx, volume) })
+		if err != nil {
+			unfinished[volume], failures = true, append(failures, err)
+		}
+	}
+	return unfinished, errors.Join(failures...)
+}
+
+// findExposed also corrects a record to which a deposed leader has written a volume's old location.
+func (i isolator) findExposed(ctx context.Context, c connection) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	survey, err := c.fileSystem().Survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	records, err := c.client().VolumeRecords(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	for volume, record := range records {
+		current := survey[volume].Current
+		if record.Location == nil || current == "" || record.Location.Namespace == current {
+			continue
+		}
+		err := i.provisioner.runIfIdle(ctx, volume, func(ctx context.Context) error { return c.fileSystem().RecordLocation(ctx, volume) })
+		if err != nil {
+			return nil, err
+		}
+	}
+	return slices.DeleteFunc(survey.Exposed(), func(volume string) bool {
+		_, isVolume := records[volume]
+		return !isVolume
+	}), nil
+}
+
+// migrate reports whether it has moved a volume, and otherwise puts the reason in states.
+func (i isolator) migrate(ctx context.Context, c connection, volume string, states map[string]string) bool {
+	failure, failed := i.failures[volume]
+	if !failed || time.Since(failure.at) > migrationRetryDelay {
+		failure = migrationFailure{err: i.attempt(ctx, c, volume, states), at: time.Now()}
+	}
+	delete(i.failures, volume)
+	switch err := failure.err; {
+	case err == nil:
+		return true
+	case errors.Is(err, ceph.ErrInUse):
+		states[volume] = stateInUse
+	case errors.Is(err, errChanging), errors.Is(err, context.Canceled):
+		states[volume] = stateWaiting
+	default:
+		states[volume] = fmt.Sprintf("the leader cannot copy it to a namespace of its own yet, and will try again: %.500s", err)
+		i.failures[volume] = failure
+	}
+	return false
+}
+
+func (i isolator) attempt(ctx context.Context, c connection, volume string, states map[string]string) error {
+	allowed := func(ctx context.Context) error {
+		if err := i.allowed(ctx); err != nil {
+			return err
+		}
+		states[volume] = stateCopying
+		return publishStates(ctx, c, states)
+	}
+	return i.provisioner.runIfIdle(ctx, volume, func(ctx context.Context) error {
+		err := c.fileSystem().Migrate(ctx, volume, allowed)
+		return errors.Join(err, c.fileSystem().FinishMigrations(ctx, volume))
+	})
+}
+
+func publishStates(ctx context.Context, c connection, states map[string]string) error {
+	stored, err := c.client().ExposedVolumes(ctx)
+	if err != nil || maps.Equal(stored, states) {
+		return err
+	}
+	return c.client().SetExposedVolumes(ctx, states)
+}
+
+var errChanging = errors.New("the provisioner is changing the volume")
+
+// runIfIdle runs a background job on a volume, unless the provisioner is changing that. A later change cancels the job and waits for it.
+func (p *Provisioner) runIfIdle(ctx context.Context, volume string, run func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	job := &change{method: "a migration", cancel: cancel, done: make(chan struct{})}
+	p.mu.Lock()
+	if current := p.changes[volume]; current != nil && !current.hasEnded() {
+		p.mu.Unlock()
+		return errChanging
+	}
+	p.changes[volume] = job
+	p.mu.Unlock()
+	err := run(ctx)
+	close(job.done)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.changes[volume] == job {
+		delete(p.changes, volume)
+	}
+	return err
+}
+
+func (c *change) hasEnded() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
