@@ -110,7 +110,7 @@ const storeTimeout = 20 * time.Second
 func (k *Replicator) updateCatalog(ctx context.Context, decide func(*Catalog) (map[string]*Item, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	for {
+	return records.Retry(func() error {
 		if err := k.Records.ReadIndex(ctx); err != nil {
 			return fmt.Errorf("read the supply's catalog: %w: see `controld status`", err)
 		}
@@ -130,10 +130,8 @@ func (k *Replicator) updateCatalog(ctx context.Context, decide func(*Catalog) (m
 				values[i.storeKey()] = i
 			}
 		}
-		if err := k.Records.Write(ctx, values, records.Version{Key: catalogChangedKey, Revision: c.revision}); !errors.Is(err, records.ErrChanged) {
-			return err
-		}
-	}
+		return k.Records.Write(ctx, values, records.Version{Key: catalogChangedKey, Revision: c.revision})
+	})
 }
 
 // addBatchSize is the maximum number of items added to the catalog in one write.

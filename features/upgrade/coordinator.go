@@ -142,32 +142,37 @@ func (k *Coordinator) CurrentProgress(ctx context.Context, id string) (Progress,
 func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	for {
-		if err := k.Records.ReadIndex(ctx); err != nil {
-			return Plan{}, fmt.Errorf("read the upgrade: %w: see `controld status`", err)
-		}
-		previous, v, err := k.readPlan()
-		if err != nil {
-			return previous, err
-		}
-		values := map[string]any{waitReasonsKey: nil}
-		p, err := decide(previous, values)
-		if err != nil {
-			return p, err
-		}
-		if err := p.refuseBelowFloor(); err != nil {
-			return p, err
-		}
-		minor, err := k.refuseRollbackSkew(p)
-		if err != nil || hostapi.IsDryRun(ctx) {
-			return p, err
-		}
-		p.Cluster = k.Cluster.ID()
-		values[planKey] = p.storedPlan()
-		if err := k.Records.Write(ctx, values, v, minor); !errors.Is(err, records.ErrChanged) {
-			return p, err
-		}
+	var p Plan
+	err := records.Retry(func() (err error) {
+		p, err = k.tryUpdatePlan(ctx, decide)
+		return err
+	})
+	return p, err
+}
+
+func (k *Coordinator) tryUpdatePlan(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
+	if err := k.Records.ReadIndex(ctx); err != nil {
+		return Plan{}, fmt.Errorf("read the upgrade: %w: see `controld status`", err)
 	}
+	previous, v, err := k.readPlan()
+	if err != nil {
+		return previous, err
+	}
+	values := map[string]any{waitReasonsKey: nil}
+	p, err := decide(previous, values)
+	if err != nil {
+		return p, err
+	}
+	if err := p.refuseBelowFloor(); err != nil {
+		return p, err
+	}
+	minor, err := k.refuseRollbackSkew(p)
+	if err != nil || hostapi.IsDryRun(ctx) {
+		return p, err
+	}
+	p.Cluster = k.Cluster.ID()
+	values[planKey] = p.storedPlan()
+	return p, k.Records.Write(ctx, values, v, minor)
 }
 
 // mayHaveChangedHosts reports whether the plan has changed any host, or may have.

@@ -99,6 +99,10 @@ func (m *Manager) save(ctx context.Context, c *connection, guards ...records.Ver
 
 // refresh stores the current monitors and hosts of Ceph.
 func (m *Manager) refresh(ctx context.Context) error {
+	return records.Retry(func() error { return m.tryRefresh(ctx) })
+}
+
+func (m *Manager) tryRefresh(ctx context.Context) error {
 	c, err := m.connection()
 	if err != nil || c.awaitsFirstQuorum() {
 		return err
@@ -115,8 +119,5 @@ func (m *Manager) refresh(ctx context.Context) error {
 		return nil
 	}
 	c.Monitors, c.Hosts = monitors.Addresses, daemons.Hosts()
-	if err := m.save(ctx, &c); !errors.Is(err, records.ErrChanged) {
-		return err
-	}
-	return m.refresh(ctx)
+	return m.save(ctx, &c)
 }

@@ -31,10 +31,7 @@ func (m *Manager) FenceNode(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("cannot fence node %s: %w", name, err)
 	}
-	for err = records.ErrChanged; errors.Is(err, records.ErrChanged); {
-		err = m.revokeOnRequest(ctx, name)
-	}
-	if err != nil {
+	if err := records.Retry(func() error { return m.revokeOnRequest(ctx, name) }); err != nil {
 		return fmt.Errorf("node %s is cordoned, but the revocation of its lease failed: %w; repeat the command, or run `kubectl uncordon %[1]s`", name, err)
 	}
 	m.cfg.Log.Warn("revoked a fencing lease at an operator's request", "node", name)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -59,11 +58,7 @@ func (m *Manager) Configure(ctx context.Context, request fencingapi.FencingReque
 	if err != nil {
 		return err
 	}
-	for {
-		if err := m.tryConfigure(ctx, request, leaseSeconds); !errors.Is(err, records.ErrChanged) {
-			return err
-		}
-	}
+	return records.Retry(func() error { return m.tryConfigure(ctx, request, leaseSeconds) })
 }
 
 func (m *Manager) tryConfigure(ctx context.Context, request fencingapi.FencingRequest, leaseSeconds int) error {

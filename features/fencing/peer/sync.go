@@ -21,11 +21,12 @@ func (m *Manager) sync(ctx context.Context, node string, request fencing.SyncReq
 	if !m.cachesSynced() {
 		return fencing.SyncResponse{}, errNotReady
 	}
-	for {
-		if response, err := m.trySync(ctx, node, request); !errors.Is(err, records.ErrChanged) {
-			return response, err
-		}
-	}
+	var response fencing.SyncResponse
+	err := records.Retry(func() (err error) {
+		response, err = m.trySync(ctx, node, request)
+		return err
+	})
+	return response, err
 }
 
 func (m *Manager) trySync(ctx context.Context, name string, request fencing.SyncRequest) (response fencing.SyncResponse, err error) {

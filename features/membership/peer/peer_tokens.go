@@ -121,7 +121,7 @@ func (s peerTokenStore) authenticate(ctx context.Context, client kubernetes.Inte
 // run binds nothing. The local store must be current.
 func (s peerTokenStore) use(ctx context.Context, id, nonce string, dryRun bool) error {
 	host := fmt.Sprintf("%x", sha256.Sum256([]byte(nonce)))
-	for {
+	return records.Retry(func() error {
 		token, version, err := s.get(id)
 		switch {
 		case err != nil:
@@ -142,7 +142,8 @@ func (s peerTokenStore) use(ctx context.Context, id, nonce string, dryRun bool) 
 		if err := s.store.Records.ReadIndex(ctx); err != nil {
 			return err
 		}
-	}
+		return records.ErrChanged
+	})
 }
 
 func duplicateIDError(token pki.Token) error {

@@ -115,10 +115,11 @@ func (m manager) change(ctx context.Context, change sitedns.Change) (warnings []
 			return nil, err
 		}
 	}
-	next, err := m.write(ctx, change)
-	for errors.Is(err, records.ErrChanged) {
+	var next sitedns.Settings
+	err = records.Retry(func() (err error) {
 		next, err = m.write(ctx, change)
-	}
+		return err
+	})
 	if err != nil || hostapi.IsDryRun(ctx) {
 		return warnings, err
 	}

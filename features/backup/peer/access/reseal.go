@@ -128,15 +128,9 @@ func (m *Manager) setOwner(ctx context.Context, cluster string) error {
 }
 
 func setStateField[T comparable](ctx context.Context, store records.Store, field func(*sitebackup.State) *T, value T) error {
-	for {
-		var state sitebackup.State
-		version, err := store.Get(sitebackup.StateKey, &state)
-		if err != nil || *field(&state) == value {
-			return err
-		}
-		*field(&state) = value
-		if err := store.Write(ctx, map[string]any{sitebackup.StateKey: state}, version); !errors.Is(err, records.ErrChanged) {
-			return err
-		}
-	}
+	return records.Update(ctx, store, sitebackup.StateKey, func(state *sitebackup.State) (bool, error) {
+		changed := *field(state) != value
+		*field(state) = value
+		return changed, nil
+	})
 }

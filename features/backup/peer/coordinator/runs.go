@@ -39,36 +39,33 @@ func isRunning(run *sitebackup.Run) bool { return run != nil && run.Phase == sit
 
 func (r Runs) cluster() string { return fmt.Sprintf("%016x", r.ClusterID()) }
 
-// state omits the runs of another cluster. After a restore, they describe the time of the snapshot, and the snapshot in a set
-// always shows that set's backup as running.
 func (r Runs) state() (s sitebackup.State, version records.Version, err error) {
 	version, err = r.Records.Get(sitebackup.StateKey, &s)
+	r.omitForeignRuns(&s)
+	return s, version, err
+}
+
+// omitForeignRuns removes the runs of another cluster. After a restore, they describe the time of the snapshot, and the
+// snapshot in a set always shows that set's backup as running.
+func (r Runs) omitForeignRuns(s *sitebackup.State) {
 	for _, kind := range runKinds {
-		if run := runOf(&s, kind); *run != nil && (*run).Cluster != r.cluster() {
+		if run := runOf(s, kind); *run != nil && (*run).Cluster != r.cluster() {
 			*run = nil
 		}
 	}
 	if s.Backup == nil {
 		s.BackupInterruptions = 0
 	}
-	return s, version, err
 }
 
 // update stores the state if change modifies it. change must replace a Run instead of modifying it.
 func (r Runs) update(ctx context.Context, change func(*sitebackup.State)) error {
-	for {
-		before, version, err := r.state()
-		if err != nil {
-			return err
-		}
-		after := before
-		if change(&after); reflect.DeepEqual(before, after) {
-			return nil
-		}
-		if err := r.Records.Write(ctx, map[string]any{sitebackup.StateKey: after}, version); !errors.Is(err, records.ErrChanged) {
-			return err
-		}
-	}
+	return records.Update(ctx, r.Records, sitebackup.StateKey, func(s *sitebackup.State) (bool, error) {
+		r.omitForeignRuns(s)
+		before := *s
+		change(s)
+		return !reflect.DeepEqual(before, *s), nil
+	})
 }
 
 // Begin stores a new run unless another operation conflicts. The caller must have no other run of that kind.

@@ -11,7 +11,6 @@ package restore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -94,18 +93,16 @@ func isStopped(r sitebackup.Restore) bool {
 func (m *Manager) update(ctx context.Context, r sitebackup.Restore, edit func(*sitebackup.Restore)) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	for ctx.Err() == nil {
-		var current sitebackup.Restore
-		version, err := m.records.Get(recordKey(r.Claim), &current)
-		if err != nil || current.Token != r.Token || isStopped(current) {
-			return err
+	return records.Update(ctx, m.records, recordKey(r.Claim), func(current *sitebackup.Restore) (bool, error) {
+		if err := ctx.Err(); err != nil {
+			return false, err
 		}
-		edit(&current)
-		if err := m.records.Write(ctx, map[string]any{version.Key: current}, version); !errors.Is(err, records.ErrChanged) {
-			return err
+		if current.Token != r.Token || isStopped(*current) {
+			return false, nil
 		}
-	}
-	return ctx.Err()
+		edit(current)
+		return true, nil
+	})
 }
 
 func (m *Manager) unfinished(context.Context) ([]operation.Status, error) {
