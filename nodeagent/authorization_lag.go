@@ -7,6 +7,8 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -36,10 +38,8 @@ func retryOnAuthorizationLag(ctx context.Context, request func() error) error {
 		if err == nil || !mayBeAuthorizationLag(err) || time.Since(began) >= maxAuthorizationLag {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, authorizationRetryInterval) {
 			return err
-		case <-time.After(authorizationRetryInterval):
 		}
 	}
 }

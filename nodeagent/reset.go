@@ -7,6 +7,7 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 )
 
@@ -39,10 +40,8 @@ func RemoveAllPods(ctx context.Context, runtime *cri.Client, retryPeriod time.Du
 		if !time.Now().Before(deadline) {
 			return failure
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, removalRetryInterval) {
 			return errors.Join(failure, ctx.Err())
-		case <-time.After(removalRetryInterval):
 		}
 	}
 }

@@ -41,10 +41,8 @@ func (w *worker) StopForShutdown(within time.Duration) {
 // UnmountWhenStopped waits until the pod has no process or the deadline passes, and then flushes and unmounts the
 // volumes of a stopped pod. The next shutdown stage may stop their CSI driver or storage server.
 func (w *worker) UnmountWhenStopped(ctx context.Context, deadline time.Time) error {
-	for w.hasRunningContainers() && time.Now().Before(deadline) {
-		if !delay.Sleep(ctx, 50*time.Millisecond) {
-			return ctx.Err()
-		}
+	if !delay.Until(ctx, 50*time.Millisecond, func() bool { return !w.hasRunningContainers() || !time.Now().Before(deadline) }) {
+		return ctx.Err()
 	}
 	if w.hasRunningContainers() || w.deps.fencing.Suspended(w.UID()) {
 		w.log.Warn("the pod did not stop in time for the shutdown, so its volumes stay mounted")

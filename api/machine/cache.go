@@ -10,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // Cache is a watched copy of all Machines. It is empty until Run has listed them, and is safe for concurrent use.
@@ -36,15 +38,12 @@ func (c *Cache) Run(ctx context.Context) error {
 	if _, err := c.informer.AddEventHandler(handler); err != nil {
 		return err
 	}
-	for { // The informer would log an error for each attempt.
-		if _, err := c.client.Dynamic.Resource(Resource).List(ctx, metav1.ListOptions{Limit: 1}); !apierrors.IsNotFound(err) {
-			break
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(time.Second):
-		}
+	isServed := func() bool {
+		_, err := c.client.Dynamic.Resource(Resource).List(ctx, metav1.ListOptions{Limit: 1})
+		return !apierrors.IsNotFound(err)
+	}
+	if !delay.Until(ctx, time.Second, isServed) { // The informer would log an error for each attempt.
+		return nil
 	}
 	c.informer.RunWithContext(ctx)
 	return nil

@@ -25,6 +25,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // The snapshot CRDs, and the controller that binds a VolumeSnapshot to its VolumeSnapshotContent, come from
@@ -92,15 +93,12 @@ func parseSnapshotContent(u *unstructured.Unstructured) (*snapshotContent, error
 // watchSnapshots waits until the snapshot CRDs are installed, which may never happen, and then watches
 // VolumeSnapshotContents.
 func (c *controller) watchSnapshots(ctx context.Context) error {
-	for {
-		if _, err := c.dynamic.Resource(snapshotContentsGVR).List(ctx, metav1.ListOptions{Limit: 1}); err == nil && c.ensureSnapshotClass(ctx, disks.Driver, "local") == nil {
-			break
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(30 * time.Second):
-		}
+	isReady := func() bool {
+		_, err := c.dynamic.Resource(snapshotContentsGVR).List(ctx, metav1.ListOptions{Limit: 1})
+		return err == nil && c.ensureSnapshotClass(ctx, disks.Driver, "local") == nil
+	}
+	if !delay.Until(ctx, 30*time.Second, isReady) {
+		return nil
 	}
 	informer := dynamicinformer.NewFilteredDynamicInformer(c.dynamic, snapshotContentsGVR, "", 0, cache.Indexers{}, nil).Informer()
 	enqueue := func(o any) {

@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/api/pool"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 var (
@@ -149,10 +150,8 @@ func (c *controller) watchPools(ctx context.Context) error {
 			lastError = err.Error()
 			c.log.Warn("AddressPools are not available yet, so LoadBalancer Services get no addresses; retrying", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, 2*time.Second) { // the API server takes a moment to serve a new CRD
 			return nil
-		case <-time.After(2 * time.Second): // the API server takes a moment to serve a new CRD
 		}
 	}
 	factory := dynamicinformer.NewDynamicSharedInformerFactory(c.dynamic, 0)
@@ -171,12 +170,10 @@ func (c *controller) watchPools(ctx context.Context) error {
 		c.queue.Add(queueKey)
 	}
 	for changePending {
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, poolChangeRetryInterval) {
 			return nil
-		case <-time.After(poolChangeRetryInterval):
-			changePending = c.ensureDefaultPool(ctx) != nil
 		}
+		changePending = c.ensureDefaultPool(ctx) != nil
 	}
 	<-ctx.Done()
 	return nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -90,13 +91,7 @@ func (a adminRevocation) endWatches(next http.Handler) http.Handler {
 
 func (a adminRevocation) cancelWhenRevoked(ctx context.Context, cancel context.CancelFunc, u user.Info) {
 	defer cancel()
-	for a.check(u) == nil {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(revocationCheckInterval):
-		}
-	}
+	delay.Until(ctx, revocationCheckInterval, func() bool { return a.check(u) != nil })
 }
 
 // revocationAuthorizer denies everything to a revoked administrator.

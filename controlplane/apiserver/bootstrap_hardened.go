@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // maxRejectionTime is how long a hardened server retries while its bootstrap objects are rejected, for example by a
@@ -42,10 +43,8 @@ func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interfa
 			slog.Warn(rejectedBootstrapWarning, "err", err)
 		}
 		slog.Debug("bootstrap RBAC objects not written yet", "err", err)
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	flowcontrolrest "k8s.io/kubernetes/pkg/registry/flowcontrol/rest"
 	rbacrest "k8s.io/kubernetes/pkg/registry/rbac/rest"
 	schedulingrest "k8s.io/kubernetes/pkg/registry/scheduling/rest"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // startHookPause is the time between two attempts of a post-start hook.
@@ -56,10 +58,8 @@ func repeatStartHook(name string, hook startHook) startHook {
 	return func(ctx genericapiserver.PostStartHookContext) error {
 		for err := hook(ctx); err != nil && ctx.Err() == nil; err = hook(ctx) {
 			slog.Warn("cannot write the API server's built-in objects; this peer stays unready and retries. Check the quorum, the peers' CPUs and the admission webhooks", "hook", name, "err", err)
-			select {
-			case <-ctx.Done():
+			if !delay.Sleep(ctx, startHookPause) {
 				return nil
-			case <-time.After(startHookPause):
 			}
 		}
 		return nil

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"k8s.io/apimachinery/pkg/util/wait"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // firstSchedulingPerPod bounds AwaitFirstScheduling. It covers the rest of the API server's start, and the scheduler's
@@ -22,9 +22,11 @@ func (r *Runner) AwaitFirstScheduling(ctx context.Context) {
 
 func (r *Runner) awaitScheduling(ctx context.Context, pods int) {
 	limit := time.Duration(pods) * firstSchedulingPerPod
-	_ = wait.PollUntilContextTimeout(ctx, 10*time.Millisecond, limit, true, func(context.Context) (bool, error) { // The limit is no failure.
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	delay.Until(ctx, 10*time.Millisecond, func() bool { // The limit is no failure.
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return r.term == nil || r.Identity.Alone || r.term.scheduler != nil, nil
+		return r.term == nil || r.Identity.Alone || r.term.scheduler != nil
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/evidence"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
@@ -60,20 +61,16 @@ func (h *Handle) Client() (kubernetes.Interface, error) {
 
 // Await waits until the API server is ready.
 func (h *Handle) Await(ctx context.Context) (*apiserver.Server, error) {
-	t := time.NewTicker(50 * time.Millisecond)
-	defer t.Stop()
-	for {
-		api := h.Server()
-		if api != nil && api.Ready() == nil {
-			h.hasBeenReady.Store(true)
-			return api, nil
-		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-t.C:
-		}
+	var api *apiserver.Server
+	isReady := func() bool {
+		api = h.Server()
+		return api != nil && api.Ready() == nil
 	}
+	if !delay.Until(ctx, 50*time.Millisecond, isReady) {
+		return nil, ctx.Err()
+	}
+	h.hasBeenReady.Store(true)
+	return api, nil
 }
 
 // HasBeenReady reports whether Await has ever succeeded. Every peer calls it at its start, to prepare its scheduler.

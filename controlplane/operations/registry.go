@@ -74,9 +74,7 @@ func (r *Registry) Suspended(ctx context.Context, kind operation.Kind) bool {
 // UnlessSuspended wraps a leader task, so that a suspension stops it like a loss of the leadership, and its end starts it again.
 func (r *Registry) UnlessSuspended(kind operation.Kind, task func(context.Context) error) func(context.Context) error {
 	await := func(ctx context.Context, suspended bool) bool {
-		for ctx.Err() == nil && r.Suspended(ctx, kind) != suspended {
-			delay.Sleep(ctx, pollInterval)
-		}
+		delay.Until(ctx, pollInterval, func() bool { return ctx.Err() != nil || r.Suspended(ctx, kind) == suspended })
 		return ctx.Err() == nil
 	}
 	return func(ctx context.Context) error {

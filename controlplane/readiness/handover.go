@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -35,10 +36,8 @@ type Handover struct {
 // Run returns nil when ctx ends, which must be when this peer stops leading.
 func (h Handover) Run(ctx context.Context) error {
 	for pause := firstHandoverDelay; !h.HasBeenReady(); {
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 		pause = handoverInterval
 		if h.attempt(ctx) {

@@ -35,9 +35,7 @@ func (t *Tracker) AwaitStart(ctx context.Context) {
 		defer cancel()
 		t.awaitObstacle(ctx)
 	})
-	for ctx.Err() == nil && !t.Ready() {
-		delay.Sleep(ctx, startPollInterval)
-	}
+	delay.Until(ctx, startPollInterval, t.Ready)
 	cancel()
 	blocked.Wait()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/systemd"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -93,10 +94,8 @@ func (t *Tracker) AwaitStore(ctx context.Context) error {
 		default:
 			t.SetWaiting("the store to catch up with the leader")
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }
@@ -135,10 +134,8 @@ func (t *Tracker) WatchAPI(ctx context.Context, apiReady func() error) {
 				lastReady, pause = time.Time{}, waitingInterval
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -103,7 +104,7 @@ func (m *MemoryMonitor) Run(ctx context.Context) error {
 		polledSize int64
 		refusing   bool
 	)
-	for {
+	delay.Repeat(ctx, time.Second, func() {
 		u := m.usage()
 		collector.collectIfDue(m.Process, u)
 		if u.pressure() != noPressure || u.storeSize-polledSize > pollGrowth || time.Since(polledAt) >= checkInterval {
@@ -117,12 +118,8 @@ func (m *MemoryMonitor) Run(ctx context.Context) error {
 				m.Log.Info("accepting new objects again")
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(time.Second):
-		}
-	}
+	})
+	return nil
 }
 
 func (m *MemoryMonitor) poll(ctx context.Context) {

@@ -17,6 +17,8 @@ import (
 	batchv1 "k8s.io/client-go/kubernetes/typed/batch/v1"
 	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/util/retry"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // scanInterval is how often the directory is scanned. A change is stored when two scans agree, so that the steps of an
@@ -75,7 +77,7 @@ func (t *ManifestWatcher) Run(ctx context.Context) {
 		defer t.setWriteTracker(nil)
 	}
 	seen, stored, seenIgnored := "", "", ""
-	for {
+	delay.Repeat(ctx, scanInterval, func() {
 		t.mu.Lock()
 		entries, err := t.scan()
 		state, ignored := fingerprint(entries, err), ignoredFilesFingerprint(entries)
@@ -93,12 +95,7 @@ func (t *ManifestWatcher) Run(ctx context.Context) {
 			}
 		}
 		seen = state
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(scanInterval):
-		}
-	}
+	})
 }
 
 func (t *ManifestWatcher) setWriteTracker(w *writeTracker) {

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/util/retry"
 
 	"github.com/tripod-cluster/tripod/api/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -242,12 +243,7 @@ func (c *Cluster) beginExemptions(ctx context.Context, plan *Plan) error {
 }
 
 func (c *Cluster) renewExemption(ctx context.Context, namespace string, e *webhookExemption) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(exemptionRenewal):
-		}
+	for delay.Sleep(ctx, exemptionRenewal) {
 		// The next renewal also adds the condition again if it has expired. The steps report what the webhook blocks meanwhile.
 		_ = c.exemptFrom(ctx, namespace, e.step.live, e.webhooks)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/features/supply/oci"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -89,16 +90,12 @@ func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep
 // Collect runs garbage collection every hour until ctx is canceled, removing items that have been idle for longer than
 // Keep. Only the leader runs it.
 func (k *Replicator) Collect(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(time.Hour):
-		}
+	for delay.Sleep(ctx, time.Hour) {
 		if err := k.collectGarbage(ctx); err != nil && ctx.Err() == nil {
 			k.Log.Warn("supply garbage collection failed; retrying in an hour", "err", err)
 		}
 	}
+	return nil
 }
 
 // idleCounters reads the counters. Those of a restored snapshot are dropped, because they miss every use since the snapshot

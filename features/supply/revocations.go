@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -51,16 +52,11 @@ func (k *Replicator) storeRevocations(ctx context.Context) error {
 // keepRevocationsStored covers the revocations that no command could store: those that were made
 // while the peer was down or had no quorum.
 func (k *Replicator) keepRevocationsStored(ctx context.Context) {
-	for {
+	delay.Repeat(ctx, time.Minute, func() {
 		if err := k.storeRevocations(ctx); err != nil && ctx.Err() == nil {
 			k.Log.Warn("cannot store this peer's revoked signing keys in the cluster; retrying", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Minute):
-		}
-	}
+	})
 }
 
 // StoreRevocations makes the peer add the revocations in its key files to the store.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/features/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/scheduling/simulation"
 )
 
@@ -66,10 +67,8 @@ func (s *Service) whenReady(ctx context.Context, use func(*Analyzer) error) erro
 		if !errors.Is(err, simulation.ErrNotReady) || time.Since(began) > schedulerWait {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, 200*time.Millisecond) {
 			return err
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }

@@ -92,12 +92,7 @@ func renewalTime(notBefore, notAfter time.Time, jitter float64) time.Time {
 // returns when ctx is done.
 func (m *Manager) Run(ctx context.Context, client kubernetes.Interface) {
 	m.jitter = rand.Float64()
-	for {
-		m.reconcile(ctx, client)
-		if !delay.Sleep(ctx, m.every) {
-			return
-		}
-	}
+	delay.Repeat(ctx, m.every, func() { m.reconcile(ctx, client) })
 }
 
 // reconcile reloads the certificate and renews it if it is due.

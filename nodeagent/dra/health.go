@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	healthpb "k8s.io/kubelet/pkg/apis/dra-health/v1"
 	healthalpha "k8s.io/kubelet/pkg/apis/dra-health/v1alpha1"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -98,10 +100,8 @@ func (d *Drivers) watchHealth(ctx context.Context, in *driverInstance) {
 			return
 		}
 		d.cfg.Log.Debug("the device health stream of a DRA driver closed", "plugin", in.plugin.String(), "err", err)
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, d.retryInterval) {
 			return
-		case <-time.After(d.retryInterval):
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const importPollInterval = 250 * time.Millisecond
@@ -26,10 +28,8 @@ func (im *Importer) Await(ctx context.Context, image string) bool {
 		if st.GetImage() != nil {
 			return im.Holds(st.Image.Id)
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, importPollInterval) {
 			return false
-		case <-time.After(importPollInterval):
 		}
 	}
 }

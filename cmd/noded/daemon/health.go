@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/features/diagnostics/hostdiagnostics"
 	"github.com/tripod-cluster/tripod/features/diagnostics/node/nodeprobe"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
@@ -52,12 +53,7 @@ func (h *healthChecker) feature() feature.Feature {
 // runHealthChecks repeats the checks that may block, until ctx is cancelled. It sends no request to the peers while the
 // node's writes succeed.
 func (h *healthChecker) runHealthChecks(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(hostCheckInterval):
-		}
+	for delay.Sleep(ctx, hostCheckInterval) {
 		h.checkHost(ctx, &Status{Node: h.node.Name})
 		if last := h.api.writes.lastWrite.Load(); last == nil || time.Since(*last) >= writeOverdueAfter {
 			h.checkQuorum(ctx)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
@@ -78,10 +79,7 @@ func (p networkPolicyGate) watchPolicyFeed(ctx context.Context, c rest.Interface
 		} else {
 			p.enforcer.Disconnected(err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		delay.Sleep(ctx, pause)
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -35,10 +37,8 @@ func (r *Record) Resume(ctx context.Context, client kubernetes.Interface, log *s
 		if !logged {
 			log.Warn("cannot read the clock history; controllers are waiting for it", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, time.Second) {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

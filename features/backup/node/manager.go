@@ -123,9 +123,7 @@ func (m *Manager) run(ctx context.Context) {
 		m.cleanupFailed(err)
 	}
 	close(m.recovered)
-	for running := true; running; running = delay.Sleep(ctx, hookRetryInterval) {
-		m.hooks.retryPending(ctx)
-	}
+	delay.Repeat(ctx, hookRetryInterval, func() { m.hooks.retryPending(ctx) })
 	// The kubelet API closes its connections, which cancels the jobs.
 	m.volumes.waitForHolders(stopTimeout)
 }

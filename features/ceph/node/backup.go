@@ -53,7 +53,7 @@ func (d backupDriver) Recover(context.Context) error { return freeze.Recover(d.j
 
 // runCleanup ends the clients that jobs have left behind.
 func (d backupDriver) runCleanup(ctx context.Context) {
-	for running := true; running; running = delay.Sleep(ctx, checkInterval) {
+	delay.Repeat(ctx, checkInterval, func() {
 		all, _ := d.list() // checkClients reports the error.
 		for _, a := range all {
 			if filepath.Dir(a.Target) != d.jobDir() {
@@ -65,7 +65,7 @@ func (d backupDriver) runCleanup(ctx context.Context) {
 				d.fuseClient(&a).kill(ctx) // On the blocklist, it could make the job hang instead of fail.
 			}
 		}
-	}
+	})
 }
 
 func (a *attachment) usesFUSE() bool { return a.Pool == cephapi.Shared && a.DebugDir == "" }

@@ -116,9 +116,7 @@ func (c *Client) serve(ctx context.Context) error {
 	if err := c.Register(ctx, socket); err != nil {
 		return err
 	}
-	for c.checkClients(ctx); delay.Sleep(ctx, checkInterval); {
-		c.checkClients(ctx)
-	}
+	delay.Repeat(ctx, checkInterval, func() { c.checkClients(ctx) })
 	return context.Cause(ctx)
 }
 

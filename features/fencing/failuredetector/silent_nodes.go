@@ -8,6 +8,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -22,12 +24,7 @@ const (
 func (d *Detector) checkSilentNodes(ctx context.Context) {
 	nodes := d.node.Informers.Core().V1().Nodes()
 	var selector silentNodeSelector
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(silentNodeCheckInterval):
-		}
+	for delay.Sleep(ctx, silentNodeCheckInterval) {
 		ready := slices.DeleteFunc(d.Silent(), func(name string) bool {
 			n, err := nodes.Lister().Get(name)
 			return err != nil || lastReadyHeartbeat(n).IsZero()

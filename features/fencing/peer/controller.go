@@ -19,6 +19,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/autoscaling"
 	"github.com/tripod-cluster/tripod/api/fencing"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/listen"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
@@ -87,14 +88,8 @@ func (m *Manager) Lead(ctx context.Context, ready func()) error {
 		running.Go(func() { cancel(c.work(ctx)) })
 	}
 	ready()
-	for {
-		c.sweep()
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(sweepInterval):
-		}
-	}
+	delay.Repeat(ctx, sweepInterval, c.sweep)
+	return context.Cause(ctx)
 }
 
 // subscribe calls handle for every existing, new and changed object until ctx ends.

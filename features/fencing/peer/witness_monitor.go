@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -34,14 +35,9 @@ type probeHistory struct {
 
 // monitorWitnesses probes the witnesses while fencing is enabled, until ctx ends.
 func (m *Manager) monitorWitnesses(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(probeRoundInterval):
-			m.checkPaused() // This peer may become the leader after the pause.
-			m.probeWitnesses(ctx)
-		}
+	for delay.Sleep(ctx, probeRoundInterval) {
+		m.checkPaused() // This peer may become the leader after the pause.
+		m.probeWitnesses(ctx)
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/supply"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -187,10 +188,8 @@ func retryTokenWrite(ctx context.Context, step func(context.Context) error) erro
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, 500*time.Millisecond) {
 			return fmt.Errorf("store the join token: %w", err)
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }

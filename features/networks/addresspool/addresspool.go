@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/networks/networksapi"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -50,10 +51,8 @@ func EnsureDefault(ctx context.Context, client dynamic.Interface, addresses []st
 		if err == nil || apierrors.IsInvalid(err) {
 			return err == nil, err
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, 250*time.Millisecond) {
 			return false, fmt.Errorf("create the AddressPool %s: %w: see `controld status`, then run this again", name, err)
-		case <-time.After(250 * time.Millisecond):
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -30,12 +32,7 @@ type Handover struct {
 // Run checks the link until ctx ends, which must be when this peer stops leading.
 func (h Handover) Run(ctx context.Context) {
 	var streaks map[string]int // for each candidate, the checks in a row that found it
-	for pause := linkCheckInterval; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
+	for pause := linkCheckInterval; delay.Sleep(ctx, pause); {
 		previous := streaks
 		pause, streaks = linkCheckInterval, map[string]int{}
 		if h.HasLink() {

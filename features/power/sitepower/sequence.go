@@ -183,9 +183,7 @@ func (s *Sequence) saveChanges(ctx context.Context) {
 // runPhases returns when the power-off is cancelled or the daemon stops.
 func (s *Sequence) runPhases(ctx context.Context) {
 	for phase := range PhaseCount {
-		for ctx.Err() == nil && s.Status().Phase < phase {
-			delay.Sleep(ctx, pollInterval)
-		}
+		delay.Until(ctx, pollInterval, func() bool { return s.Status().Phase >= phase })
 		if ctx.Err() != nil || phase >= Nodes && !delay.Sleep(ctx, powerOffDelay) {
 			return
 		}

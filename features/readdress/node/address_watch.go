@@ -8,9 +8,11 @@ import (
 	"slices"
 	"time"
 
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/api/networks"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
@@ -157,20 +159,16 @@ func (m *Manager) AwaitNodeAddresses(ctx context.Context) error {
 	if !cache.WaitForCacheSync(ctx.Done(), inf.Informer().HasSynced) {
 		return ctx.Err()
 	}
-	t := time.NewTicker(time.Second)
-	defer t.Stop()
-	for {
-		if n, err := inf.Lister().Get(m.Node.Name); err == nil {
-			for _, a := range n.Status.Addresses {
-				if a.Address == m.IPs[len(m.IPs)-1].String() { // all addresses are written in one update
-					return nil
-				}
-			}
+	isReported := func() bool {
+		n, err := inf.Lister().Get(m.Node.Name)
+		if err != nil {
+			return false
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-t.C:
-		}
+		last := m.IPs[len(m.IPs)-1].String() // all addresses are written in one update
+		return slices.ContainsFunc(n.Status.Addresses, func(a v1.NodeAddress) bool { return a.Address == last })
 	}
+	if !delay.Until(ctx, time.Second, isReported) {
+		return ctx.Err()
+	}
+	return nil
 }

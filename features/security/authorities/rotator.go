@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/store"
@@ -316,10 +317,8 @@ func (k *CARotator) Change(ctx context.Context, f func(Observation) (*seal.Conte
 			return err
 		}
 		if seen.Document == nil { // the leader is about to create it
-			select {
-			case <-ctx.Done():
+			if !delay.Sleep(ctx, syncInterval/10) {
 				return fmt.Errorf("the leader has not created the cluster's sealed document yet: %w", ctx.Err())
-			case <-time.After(syncInterval / 10):
 			}
 			continue
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/sitedns"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
@@ -106,10 +107,8 @@ func (c *nodeClient) notApplied(ctx context.Context, hosts []hostclient.Host, se
 func (c *nodeClient) await(ctx context.Context, latest func() sitedns.Settings) map[string]error {
 	reasons, pending := map[string]error{}, c.all()
 	for deadline := time.Now().Add(applyTimeout); len(pending) > 0 && time.Now().Before(deadline); {
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, applyPollInterval) {
 			return reasons
-		case <-time.After(applyPollInterval):
 		}
 		maps.DeleteFunc(reasons, func(_ string, reason error) bool { return errors.Is(reason, errPending) })
 		maps.Copy(reasons, c.notApplied(ctx, pending, latest()))

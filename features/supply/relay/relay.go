@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // Path is the URL prefix at which a node serves blobs by digest.
@@ -102,10 +104,8 @@ func tailBlob(ctx context.Context, w io.Writer, content, digest string, size int
 				lastProgress = time.Now()
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, pollInterval) {
 			return sent, ctx.Err()
-		case <-time.After(pollInterval):
 		}
 	}
 	return sent, nil

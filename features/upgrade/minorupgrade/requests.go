@@ -46,10 +46,9 @@ func (m *Manager) storeRequests(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case r := <-m.requests:
-			for !m.isRecorded(r) && m.write(ctx, map[string]any{r.key(): r}) != nil {
-				if !delay.Sleep(ctx, storeTimeout) {
-					return nil
-				}
+			record := func() bool { return m.isRecorded(r) || m.write(ctx, map[string]any{r.key(): r}) == nil }
+			if !delay.Until(ctx, storeTimeout, record) {
+				return nil
 			}
 		}
 	}

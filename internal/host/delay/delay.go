@@ -1,4 +1,4 @@
-// Package delay provides a sleep that a context can cancel.
+// Package delay sleeps, polls and repeats until a context ends.
 package delay
 
 import (
@@ -13,4 +13,23 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 	}
 	return ctx.Err() == nil
+}
+
+// Until calls done at once, even if ctx has ended, and again after each pause of interval. It reports whether done
+// returned true before a pause found ctx ended.
+func Until(ctx context.Context, interval time.Duration, done func() bool) bool {
+	for !done() {
+		if !Sleep(ctx, interval) {
+			return false
+		}
+	}
+	return true
+}
+
+// Repeat calls work at once, even if ctx has ended, and again after each pause of interval until ctx ends.
+func Repeat(ctx context.Context, interval time.Duration, work func()) {
+	work()
+	for Sleep(ctx, interval) {
+		work()
+	}
 }

@@ -2,6 +2,7 @@ package delay
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,53 @@ func TestSleep_EndsWithTheContext(t *testing.T) {
 			if got := Sleep(ctx, c.duration); got != c.want || time.Since(start) != c.wantElapsed {
 				t.Errorf("Sleep(%v): got %v after %v, want %v after %v", c.duration, got, time.Since(start), c.want, c.wantElapsed)
 			}
+		}
+	})
+}
+
+func TestUntil_PausesAfterEachCheck(t *testing.T) {
+	for _, c := range []struct {
+		name                 string
+		timeout, wantElapsed time.Duration
+		doneAt, wantChecks   int
+		want                 bool
+	}{
+		{name: "done at once", timeout: time.Hour, doneAt: 1, wantChecks: 1, wantElapsed: time.Second, want: true},
+		{name: "done later", timeout: time.Hour, doneAt: 3, wantChecks: 3, wantElapsed: 23 * time.Second, want: true},
+		{name: "context ends", timeout: 15 * time.Second, doneAt: 3, wantChecks: 2, wantElapsed: 15 * time.Second},
+		{name: "context has ended", timeout: 0, doneAt: 1, wantChecks: 1, wantElapsed: time.Second, want: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+				defer cancel()
+				start, checks := time.Now(), 0
+				got := Until(ctx, 10*time.Second, func() bool {
+					Sleep(t.Context(), time.Second)
+					checks++
+					return checks == c.doneAt
+				})
+				if got != c.want || checks != c.wantChecks || time.Since(start) != c.wantElapsed {
+					t.Errorf("got %v after %d checks and %v, want %v after %d and %v",
+						got, checks, time.Since(start), c.want, c.wantChecks, c.wantElapsed)
+				}
+			})
+		})
+	}
+}
+
+func TestRepeat_StartsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+		defer cancel()
+		start := time.Now()
+		var got []time.Duration
+		Repeat(ctx, 10*time.Second, func() {
+			got = append(got, time.Since(start))
+			Sleep(t.Context(), time.Second)
+		})
+		if want := []time.Duration{0, 11 * time.Second, 22 * time.Second}; !slices.Equal(got, want) {
+			t.Errorf("got calls at %v, want %v", got, want)
 		}
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // resubscribeDelay is the pause after a subscription ends.
@@ -29,10 +31,7 @@ func Watch(ctx context.Context, w Watcher) {
 		if err := w.subscribe(ctx); err != nil && w.Failed != nil {
 			w.Failed(err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(resubscribeDelay):
-		}
+		delay.Sleep(ctx, resubscribeDelay)
 	}
 }
 

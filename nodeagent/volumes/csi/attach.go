@@ -14,6 +14,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -68,13 +69,11 @@ func (m *Volumes) waitForAttach(ctx context.Context, v volume, csiDriver *storag
 		if err == nil {
 			return at, nil
 		}
-		select {
-		case <-waitCtx.Done():
+		if !delay.Sleep(waitCtx, kind.AttachPollInterval(time.Since(since))) {
 			if errors.Is(err, errAttachLimit) && time.Since(since) > attachLimitTimeout {
 				err = m.failOnAttachLimit(ctx, v, csiDriver, err)
 			}
 			return attachment{}, err
-		case <-time.After(kind.AttachPollInterval(time.Since(since))):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -65,10 +66,8 @@ func (k *Kind) waitForControllerAttach(ctx context.Context, name v1.UniqueVolume
 		if err == nil && slices.ContainsFunc(node.Status.VolumesAttached, func(a v1.AttachedVolume) bool { return a.Name == name }) {
 			return nil
 		}
-		select {
-		case <-waitCtx.Done():
+		if !delay.Sleep(waitCtx, kind.AttachPollInterval(time.Since(began))) {
 			return errors.Join(err, errors.New("the volume is not attached to this node yet: another node may still have it mounted; see the pod's events"))
-		case <-time.After(kind.AttachPollInterval(time.Since(began))):
 		}
 	}
 }

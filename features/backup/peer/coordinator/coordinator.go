@@ -214,9 +214,7 @@ func (c *coordinator) lead(ctx context.Context) error {
 	defer background.Wait()
 	background.Go(func() { c.summary.maintain(ctx) })
 	background.Go(func() {
-		for running := true; running; running = delay.Sleep(ctx, holdSweepInterval) {
-			c.sweepHolds(ctx)
-		}
+		delay.Repeat(ctx, holdSweepInterval, func() { c.sweepHolds(ctx) })
 	})
 	plan := newSchedule(c.config)
 	// After a power-on, the nodes need time to start before a missed backup is made.

@@ -38,7 +38,8 @@ type summary struct {
 
 // maintain rebuilds the records, and then updates them until ctx ends.
 func (m *summary) maintain(ctx context.Context) {
-	for m.syncPeriodically(ctx, 0); delay.Sleep(ctx, claimSyncInterval); {
+	m.syncPeriodically(ctx, 0)
+	for delay.Sleep(ctx, claimSyncInterval) {
 		m.syncPeriodically(ctx, destinationSyncInterval)
 	}
 }

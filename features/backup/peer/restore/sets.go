@@ -25,10 +25,8 @@ type setReader interface {
 type destinationReader struct{ access *access.Manager }
 
 func (d destinationReader) withSession(ctx context.Context, use func(*access.Session) error) error {
-	for !d.access.Pruning.TryRLock() { // RLock could not be cancelled.
-		if !delay.Sleep(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("wait for the removal of old backups: %w", ctx.Err())
-		}
+	if !delay.Until(ctx, 200*time.Millisecond, d.access.Pruning.TryRLock) { // RLock could not be cancelled.
+		return fmt.Errorf("wait for the removal of old backups: %w", ctx.Err())
 	}
 	defer d.access.Pruning.RUnlock()
 	session, err := d.access.Open(ctx, sitebackup.ReadOnly)

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // The groups of a peer's health checks.
@@ -35,12 +36,7 @@ const (
 
 // runHealthChecks keeps c.Health current until ctx is cancelled, also while nobody asks for the status.
 func (c *Collector) runHealthChecks(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(basicCheckInterval):
-		}
+	for delay.Sleep(ctx, basicCheckInterval) {
 		started := time.Now()
 		checkCtx, cancel := context.WithTimeout(ctx, basicCheckInterval)
 		if s := c.basicStatus(checkCtx); ctx.Err() == nil {
@@ -51,6 +47,7 @@ func (c *Collector) runHealthChecks(ctx context.Context) error {
 		}
 		cancel()
 	}
+	return nil
 }
 
 // checkSchedule decides when the detailed checks run in the background. It is safe for concurrent use.

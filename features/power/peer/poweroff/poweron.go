@@ -33,10 +33,10 @@ func (m *Manager) afterBoot(ctx context.Context) {
 		m.cfg.Record("controld has started while the site is powering on")
 		m.awaitQuorum(ctx, file)
 		// The limit ends the pause of a peer whose store is full.
-		for began := time.Now(); time.Since(began) < maxWait && m.pause.publishPowerOn(ctx, file) != nil; {
-			if !delay.Sleep(ctx, checkInterval) {
-				return
-			}
+		began := time.Now()
+		publish := func() bool { return time.Since(began) >= maxWait || m.pause.publishPowerOn(ctx, file) == nil }
+		if !delay.Until(ctx, checkInterval, publish) {
+			return
 		}
 	}
 	if ctx.Err() != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/fencing/node/fencingagent/packetfilter"
 	"github.com/tripod-cluster/tripod/features/fencing/node/fencingagent/transport"
 	"github.com/tripod-cluster/tripod/features/fencing/node/fencingagent/watchdog"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
@@ -94,12 +95,7 @@ func Run(ctx context.Context, runtimeDir string, load func() (config.Config, err
 
 // waitForStop returns when the service is stopped or no longer needed.
 func waitForStop(ctx context.Context, agent *fencingagent.Agent, witness *witnessServer) {
-	for ctx.Err() == nil && (!agent.Finished() || witness.inUse()) {
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
-	}
+	delay.Until(ctx, time.Second, func() bool { return agent.Finished() && !witness.inUse() })
 }
 
 // systemdNotifier returns a function that keeps the line in `systemctl status` and the service's watchdog up to date.
