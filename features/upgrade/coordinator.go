@@ -110,17 +110,25 @@ func (k *Coordinator) Installed(h Host) string {
 // Progress returns a plan and what it is waiting for. If id names the latest plan, it returns that plan. Otherwise a
 // finished preflight check that changed nothing is skipped in favor of the last real upgrade.
 func (k *Coordinator) Progress(id string) (p Progress, err error) {
-	if p.Plan, err = k.Plan(); err == nil && p.ID != id {
-		p.Plan, err = k.lastEffectivePlan(p.Plan)
+	if p.Plan, err = k.Plan(); err != nil {
+		return p, err
 	}
-	if err == nil && p.Runs() {
-		_, err = k.Records.Get(waitReasonsKey, &p.Waits)
-		// The stored reasons are from before the pause.
-		if k.Operations.Suspended(context.Background(), operation.Upgrade) {
-			p.Waits = []string{sitePowerWait}
+	if p.ID != id {
+		if p.Plan, err = k.lastEffectivePlan(p.Plan); err != nil {
+			return p, err
 		}
 	}
-	return p, err
+	if !p.Runs() {
+		return p, nil
+	}
+	if _, err := k.Records.Get(waitReasonsKey, &p.Waits); err != nil {
+		return p, err
+	}
+	// The stored reasons are from before the pause.
+	if k.Operations.Suspended(context.Background(), operation.Upgrade) {
+		p.Waits = []string{sitePowerWait}
+	}
+	return p, nil
 }
 
 // CurrentProgress is Progress after the local store has caught up. Without a quorum it returns what this peer knows, and says
@@ -391,15 +399,15 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 	if s.Failure == nil && next.Runs() && !next.Held {
 		hadToWait := t.lockRefusal != ""
 		t.lockRefusal = ""
-		if lock, err = k.prepareLock(ctx, p, next, s, values); err == nil && hadToWait {
-			t.startedAt = time.Now() // The host gets its full time for the task.
-		} else if err != nil {
+		if lock, err = k.prepareLock(ctx, p, next, s, values); err != nil {
 			t.lockRefusal = err.Error()
 			next.Held, waits = true, []string{t.lockRefusal}
 			next = next.noteWithdrawnTask(p)
 			if p.Held && next.Then == "pause" {
 				next = next.applyPendingCommand()
 			}
+		} else if hadToWait {
+			t.startedAt = time.Now() // The host gets its full time for the task.
 		}
 	}
 	if !reflect.DeepEqual(next, p) {

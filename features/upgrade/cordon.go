@@ -96,10 +96,11 @@ func syncCordons(ctx context.Context, kube kubernetes.Interface, nodes []*v1.Nod
 
 func updateNode(ctx context.Context, kube kubernetes.Interface, name string, change func(*v1.Node)) (*v1.Node, error) {
 	n, err := kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
-	if err == nil {
-		change(n)
-		n, err = kube.CoreV1().Nodes().Update(ctx, n, metav1.UpdateOptions{FieldManager: fieldManager})
+	if err != nil {
+		return nil, fmt.Errorf("update the cordon of node %s: %w", name, err)
 	}
+	change(n)
+	n, err = kube.CoreV1().Nodes().Update(ctx, n, metav1.UpdateOptions{FieldManager: fieldManager})
 	if err != nil {
 		return nil, fmt.Errorf("update the cordon of node %s: %w", name, err)
 	}

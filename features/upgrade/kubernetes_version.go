@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -22,11 +21,15 @@ func (k *Coordinator) PlanVersion() (records.Version, error) { return k.Records.
 
 // checkKubernetesVersion returns the reasons why the cluster is not ready for the Kubernetes version of a package.
 func (k *Coordinator) checkKubernetesVersion(ctx context.Context, control apt.Paragraph) (health.Report, error) {
-	target, parseErr := apisupport.ParseSupport(control.Get)
 	cluster, _, err := clusterversion.Read(k.Records)
-	switch err := cmp.Or(err, parseErr); {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+	target, err := apisupport.ParseSupport(control.Get)
+	if err != nil {
+		return nil, err
+	}
+	switch {
 	case target.Version < cluster.Minor:
 		return health.Report{health.CheckVersions.Fail(fmt.Sprintf("the cluster has Kubernetes %s, which is newer than the target's %s", cluster.Minor, target.Version),
 			"choose another version with --to")}, nil
@@ -45,11 +48,14 @@ func (k *Coordinator) withEmulationNote(p Plan, c *supply.Catalog) (Plan, error)
 		return p, nil
 	}
 	cluster, _, err := clusterversion.Read(k.Records)
+	if err != nil {
+		return p, err
+	}
 	control, _ := targetPackageControlFields(c, p.To)
 	if target, err := kubeversion.Parse(control.Get(kubernetesVersionControlField)); err == nil && target == cluster.Minor+1 {
 		p.Notes = append(p.Notes, fmt.Sprintf("the cluster keeps serving Kubernetes %s until `controld upgrade finish` moves it to %s", cluster.Minor, target))
 	}
-	return p, err
+	return p, nil
 }
 
 // refuseRollbackSkew returns an error if a rollback would give a peer a release that cannot serve the cluster or its
@@ -61,9 +67,12 @@ func (k *Coordinator) refuseRollbackSkew(p Plan) (records.Version, error) {
 	if !p.Back || !p.Runs() || p.System || p.Then == "pause" {
 		return k.Records.Get(clusterversion.Key, nil)
 	}
-	cluster, version, readErr := clusterversion.Read(k.Records)
+	cluster, version, err := clusterversion.Read(k.Records)
+	if err != nil {
+		return version, err
+	}
 	c, err := k.Supply.Catalog()
-	if err := cmp.Or(readErr, err); err != nil {
+	if err != nil {
 		return version, err
 	}
 	_, nodes, _, _ := k.Cluster.Kube() // A rollback must be possible while this peer's API server is down.

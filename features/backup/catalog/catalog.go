@@ -81,10 +81,13 @@ func (c Catalog) write(ctx context.Context, name string, content []byte) error {
 
 func readJSON[T any](ctx context.Context, c Catalog, name string) (value T, err error) {
 	content, err := c.read(ctx, name)
-	if err == nil && documentLimits.DecodeJSON(content, &value) != nil {
-		err = fmt.Errorf("read %s: %w", name, ErrCorrupt)
+	if err != nil {
+		return value, err
 	}
-	return value, err
+	if documentLimits.DecodeJSON(content, &value) != nil {
+		return value, fmt.Errorf("read %s: %w", name, ErrCorrupt)
+	}
+	return value, nil
 }
 
 func writeJSON[T any](ctx context.Context, c Catalog, name string, value T) error {

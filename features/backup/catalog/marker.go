@@ -28,17 +28,20 @@ func Open(ctx context.Context, s sitebackup.ObjectStore, id age.Identity) (Catal
 		return Catalog{}, marker, err
 	}
 	password, err := UnsealPassword(marker.SealedPassword, id)
-	if err != nil { // The JSON can be valid although the password in it is damaged.
-		if copied, copyErr := readMarker(ctx, s, sitebackup.MarkerCopyObject); copyErr == nil {
-			if password, copyErr := UnsealPassword(copied.SealedPassword, id); copyErr == nil && copied.ID == marker.ID {
-				return Catalog{Store: s, Password: password}, copied, nil
-			}
-		}
+	if err == nil {
+		return Catalog{Store: s, Password: password}, marker, nil
 	}
+	failure := fmt.Errorf("%s: %w", s, err)
+	// The JSON can be valid although the password in it is damaged.
+	copied, err := readMarker(ctx, s, sitebackup.MarkerCopyObject)
+	if err != nil || copied.ID != marker.ID {
+		return Catalog{}, marker, failure
+	}
+	password, err = UnsealPassword(copied.SealedPassword, id)
 	if err != nil {
-		return Catalog{}, marker, fmt.Errorf("%s: %w", s, err)
+		return Catalog{}, marker, failure
 	}
-	return Catalog{Store: s, Password: password}, marker, nil
+	return Catalog{Store: s, Password: password}, copied, nil
 }
 
 // ReadMarker returns a destination's marker. Its error may wrap ErrNotInitialized or ErrCorrupt.
@@ -119,11 +122,11 @@ func NewPassword() sitebackup.Secret { return sitebackup.Secret(rand.Text() + ra
 func SealPassword(password sitebackup.Secret, to ...age.Recipient) ([]byte, error) {
 	var sealed bytes.Buffer
 	w, err := age.Encrypt(&sealed, to...)
-	if err == nil {
-		_, err = io.WriteString(w, string(password))
-		err = errors.Join(err, w.Close())
-	}
 	if err != nil {
+		return nil, fmt.Errorf("encrypt the password of the backups: %w", err)
+	}
+	_, err = io.WriteString(w, string(password))
+	if err := errors.Join(err, w.Close()); err != nil {
 		return nil, fmt.Errorf("encrypt the password of the backups: %w", err)
 	}
 	return sealed.Bytes(), nil
@@ -135,10 +138,10 @@ func UnsealPassword(sealed []byte, ids ...age.Identity) (sitebackup.Secret, erro
 	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); ok {
 		return "", errors.New("the recovery key does not open these backups: add the last key of the cluster that wrote them to the key file")
 	}
-	var password []byte
-	if err == nil {
-		password, err = io.ReadAll(io.LimitReader(r, maxPasswordBytes))
+	if err != nil {
+		return "", fmt.Errorf("decrypt the password in %s: %w", sitebackup.MarkerObject, ErrCorrupt)
 	}
+	password, err := io.ReadAll(io.LimitReader(r, maxPasswordBytes))
 	if err != nil || len(password) < minPasswordBytes {
 		return "", fmt.Errorf("decrypt the password in %s: %w", sitebackup.MarkerObject, ErrCorrupt)
 	}

@@ -35,10 +35,10 @@ func Read(dir string, more ...string) ([]sitebackup.ConfigFile, error) {
 			continue
 		}
 		path, err := filepath.Abs(name)
-		if err == nil {
-			err = c.add(path, true)
-		}
 		if err != nil {
+			return nil, fmt.Errorf("read the configuration files in %s: %w", name, err)
+		}
+		if err := c.add(path, true); err != nil {
 			return nil, fmt.Errorf("read the configuration files in %s: %w", name, err)
 		}
 	}
@@ -75,12 +75,15 @@ func (c *collector) addDirectory(path string, named bool) error {
 		return nil // Links to directories can form a cycle.
 	}
 	entries, err := os.ReadDir(path)
+	if err != nil {
+		return err
+	}
 	for _, entry := range entries {
 		if err := c.add(filepath.Join(path, entry.Name()), false); err != nil {
 			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (c *collector) addFile(path string, mode fs.FileMode, named bool) error {

@@ -62,10 +62,13 @@ func (r *repository) initialize(ctx context.Context, t target, body io.Reader) e
 	}
 	defer file.Close()
 	stored, err := io.ReadAll(io.LimitReader(file, maxSmallFileBytes+1))
-	if err == nil && !bytes.Equal(stored, content) {
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(stored, content) {
 		return errForbidden
 	}
-	return err
+	return nil
 }
 
 // verifyingReader ends with errChecksum unless the data has the wanted hash.

@@ -48,11 +48,16 @@ func (b backup) run(ctx context.Context) ([]sitebackup.VolumeResult, error) {
 
 	// Live volumes are read before the post hooks, which may delete a dump or resume writing.
 	results := make([]sitebackup.VolumeResult, len(b.job.Volumes))
-	if err = b.checkLatePods(ctx, cgroups, capture.Views); err == nil {
-		err = b.uploadVolumes(ctx, capture, results, true)
+	uploadLive := func() error {
+		if err := b.checkLatePods(ctx, cgroups, capture.Views); err != nil {
+			return err
+		}
+		return b.uploadVolumes(ctx, capture, results, true)
 	}
+	uploadErr := uploadLive()
 	b.progress.setStep("running the post hooks")
-	if err := cmp.Or(err, hooks.runPost(ctx)); err != nil {
+	postErr := hooks.runPost(ctx) // They also run after a failure, to undo the pre hooks.
+	if err := cmp.Or(uploadErr, postErr); err != nil {
 		return nil, err
 	}
 	if err := b.uploadVolumes(ctx, capture, results, false); err != nil {

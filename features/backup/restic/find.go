@@ -19,13 +19,15 @@ func find(names ...string) (string, error) {
 	var reasons []string
 	for _, name := range names {
 		path, err := exec.LookPath(name)
-		if err == nil {
-			err = checkVersion(path)
+		if err != nil {
+			reasons = append(reasons, err.Error())
+			continue
 		}
-		if err == nil {
-			return path, nil
+		if err := checkVersion(path); err != nil {
+			reasons = append(reasons, err.Error())
+			continue
 		}
-		reasons = append(reasons, err.Error())
+		return path, nil
 	}
 	return "", fmt.Errorf("backups need restic 0.%d or later (%s): reinstall the package controld or noded, or install restic in /usr/local/bin",
 		oldestMinorVersion, strings.Join(reasons, "; "))

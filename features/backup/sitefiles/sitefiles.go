@@ -2,7 +2,6 @@
 package sitefiles
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +79,10 @@ func (r Reader) InstallSupply(ctx context.Context, stateDir string, progress fun
 		return fmt.Errorf("download the supply: %w", restoreErr)
 	}
 	isIntact := func(blob *os.File) bool { return restoreErr == nil || matchesDigest(blob) }
-	return cmp.Or(moveFiles(staging.Name(), supply, isIntact), restoreErr)
+	if err := moveFiles(staging.Name(), supply, isIntact); err != nil {
+		return err
+	}
+	return restoreErr
 }
 
 // matchesDigest checks a file whose path ends in ALGORITHM/DIGEST.

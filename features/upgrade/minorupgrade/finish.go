@@ -1,7 +1,6 @@
 package minorupgrade
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -28,11 +27,23 @@ func (m *Manager) finish(ctx context.Context) (s upgrade.KubernetesStatus, err e
 	}
 	// A rollback needs no admission, so the plan guards the write. It is read before the checks.
 	plan, err := m.UpgradePlan()
-	if err := cmp.Or(err, m.Operations.Check(ctx, operation.MinorUpgrade), m.checkPeers(ctx), m.CheckNextStart()); err != nil {
+	if err != nil {
+		return s, err
+	}
+	if err := m.Operations.Check(ctx, operation.MinorUpgrade); err != nil {
+		return s, err
+	}
+	if err := m.checkPeers(ctx); err != nil {
+		return s, err
+	}
+	if err := m.CheckNextStart(); err != nil {
 		return s, err
 	}
 	problems, err := m.CheckRemovals(ctx, m.Support(kubeversion.Built))
-	if err := cmp.Or(err, problems.Err()); err != nil || hostapi.IsDryRun(ctx) {
+	if err != nil {
+		return s, err
+	}
+	if err := problems.Err(); err != nil || hostapi.IsDryRun(ctx) {
 		return s, err
 	}
 	if r.StorageVersions, err = m.storageVersions(r.Minor); err != nil {
@@ -68,20 +79,29 @@ func (m *Manager) status(ctx context.Context) (s upgrade.KubernetesStatus, err e
 	if err := m.Records.ReadIndex(ctx); err != nil {
 		return s, fmt.Errorf("read the Kubernetes version: %w: see `controld status`", err)
 	}
-	r, _, readErr := clusterversion.Read(m.Records)
+	r, _, err := clusterversion.Read(m.Records)
+	if err != nil {
+		return s, err
+	}
 	s.Version = r.Minor.String()
 	unfinished, err := m.Unfinished(ctx)
+	if err != nil {
+		return s, err
+	}
 	if len(unfinished) > 0 {
 		s.State, s.Progress = unfinished[0].State, unfinished[0].Progress
 	}
-	return s, cmp.Or(readErr, err)
+	return s, nil
 }
 
 // Unfinished is the operations.Source of a minor upgrade.
 func (m *Manager) Unfinished(context.Context) ([]operation.Status, error) {
-	r, _, readErr := clusterversion.Read(m.Records)
+	r, _, err := clusterversion.Read(m.Records)
+	if err != nil {
+		return nil, err
+	}
 	pending, err := m.pendingPeers(r.Minor)
-	if err := cmp.Or(readErr, err); err != nil || len(pending) == 0 && !r.Finishing {
+	if err != nil || len(pending) == 0 && !r.Finishing {
 		return nil, err
 	}
 	s := operation.Status{Kind: operation.MinorUpgrade, State: operation.Waiting, Progress: "migrating the stored objects: see `kubectl get storageversionmigrations`"}

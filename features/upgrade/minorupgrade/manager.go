@@ -6,7 +6,6 @@
 package minorupgrade
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -85,11 +84,16 @@ func New(c Config) *Manager { return &Manager{Config: c, requests: make(chan api
 // The store must have caught up.
 func (m *Manager) Settle(ctx context.Context) (kubeversion.Minor, error) {
 	r, version, err := clusterversion.Read(m.Records)
-	if id := m.Identity; err == nil && version.Revision == 0 && id.Phase == peer.PhaseInit && id.InitialKubernetesMinor != 0 {
-		r.Minor = kubeversion.Minor(id.InitialKubernetesMinor)
-		err = m.write(ctx, map[string]any{clusterversion.Key: r}, version)
+	if err != nil {
+		return 0, err
 	}
-	if err := cmp.Or(err, kubeversion.CheckPeer(kubeversion.Built, r.Minor)); err != nil {
+	if id := m.Identity; version.Revision == 0 && id.Phase == peer.PhaseInit && id.InitialKubernetesMinor != 0 {
+		r.Minor = kubeversion.Minor(id.InitialKubernetesMinor)
+		if err := m.write(ctx, map[string]any{clusterversion.Key: r}, version); err != nil {
+			return 0, err
+		}
+	}
+	if err := kubeversion.CheckPeer(kubeversion.Built, r.Minor); err != nil {
 		return 0, err
 	}
 	if err := clusterversion.SaveCopy(m.Settings.StateDir, r.Minor); err != nil { // A full disk must not prevent the start.

@@ -93,19 +93,23 @@ func (a Agent) applyDesiredState(desired upkeepapi.DesiredState, r *upkeepapi.Re
 		a.removeDownloads()
 	}
 	if desired.Order != nil && desired.Order.ID != r.Order {
-		err := errors.Join(invalidApt, a.invalidInputError(validateTask(*desired.Order)))
-		if err == nil {
-			err = a.pinExecutable()
-		}
-		if err == nil {
-			err = writeJSON(a.file("order.json"), acceptedTask{Task: *desired.Order, Boot: bootID(), Apt: desired.Apt}, 0o600)
-		}
-		if err != nil {
+		if err := a.acceptTask(desired, invalidApt); err != nil {
 			a.Log.Error("cannot accept the package task", "err", err)
 			*r = upkeepapi.Report{Order: desired.Order.ID, Problem: r.Problem, Failed: err.Error()}
 		}
 	}
 	return a.writeReport(r)
+}
+
+func (a Agent) acceptTask(desired upkeepapi.DesiredState, invalidApt error) error {
+	invalidTask := a.invalidInputError(validateTask(*desired.Order))
+	if err := errors.Join(invalidApt, invalidTask); err != nil {
+		return err
+	}
+	if err := a.pinExecutable(); err != nil {
+		return err
+	}
+	return writeJSON(a.file("order.json"), acceptedTask{Task: *desired.Order, Boot: bootID(), Apt: desired.Apt}, 0o600)
 }
 
 // setUpApt writes apt's files. The upgrade that first gives a peer its own password has fetched package lists without the

@@ -162,10 +162,10 @@ func (a Agent) planAndDownload(task upkeepapi.Task) (*packageChange, error) {
 		return &packageChange{}, nil
 	}
 	c, err := a.dryRunAptGet(installArgs(want)...)
-	if err == nil {
-		err = c.checkKeepsCephRelease(a.Root)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := c.checkKeepsCephRelease(a.Root); err != nil {
 		return nil, err
 	}
 	if _, err := a.runAptGet("new", installArgs(c.To, "--download-only")...); err != nil {

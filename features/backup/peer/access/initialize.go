@@ -123,11 +123,13 @@ func (m *Manager) rebuildMarker(ctx context.Context, keys keyring) (sitebackup.M
 // installRecoveryKey makes key the second password of every site repository, and creates the newest one if necessary.
 func (s *Session) installRecoveryKey(ctx context.Context, key sitebackup.Secret) error {
 	newest, needsInit, err := s.Writable(ctx, catalog.Site)
-	if err == nil && needsInit {
-		err = s.Restic(newest).Init(ctx)
-	}
 	if err != nil {
 		return fmt.Errorf("create the site repository: %w", err)
+	}
+	if needsInit {
+		if err := s.Restic(newest).Init(ctx); err != nil {
+			return fmt.Errorf("create the site repository: %w", err)
+		}
 	}
 	repositories, err := s.Repositories(ctx)
 	if err != nil {

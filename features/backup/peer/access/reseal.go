@@ -93,7 +93,9 @@ func (m *Manager) prepareWriting(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(checkOwner(marker, m.cluster), m.setOwner(ctx, marker.Cluster)); err != nil {
+	ownerErr := checkOwner(marker, m.cluster)
+	storeErr := m.setOwner(ctx, marker.Cluster) // The status must also show an owner that was refused.
+	if err := cmp.Or(ownerErr, storeErr); err != nil {
 		return err
 	}
 	if marker.RecoveryKey == "" {

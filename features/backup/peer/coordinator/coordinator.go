@@ -195,10 +195,13 @@ func (c *coordinator) list(ctx context.Context) (sitebackup.SetList, error) {
 // confirm checks that this peer may still write, and that nobody has exchanged the destination's disk.
 func (c *coordinator) confirm(ctx context.Context, s session) error {
 	current, err := c.open(ctx, sitebackup.ReadWrite)
-	if err == nil && current.Password != s.Password {
+	if err != nil {
+		return err
+	}
+	if current.Password != s.Password {
 		return errors.New("the backup destination was replaced during the run: start it again")
 	}
-	return err
+	return nil
 }
 
 // lead admits tasks, starts the scheduled ones and maintains the records until ctx ends.

@@ -97,10 +97,16 @@ func (c *coordinator) applyRetention(ctx context.Context, s session, hasLeftover
 		return nil
 	}
 	defer c.pruning.Unlock()
-	sets, setsErr := s.Sets(ctx)
-	in, inventoryErr := c.source.inventory(ctx)
-	restores, restoresErr := c.restores(ctx)
-	if err := cmp.Or(setsErr, inventoryErr, restoresErr); err != nil {
+	sets, err := s.Sets(ctx)
+	if err != nil {
+		return err
+	}
+	in, err := c.source.inventory(ctx)
+	if err != nil {
+		return err
+	}
+	restores, err := c.restores(ctx)
+	if err != nil {
 		return err
 	}
 	return c.removeSets(ctx, s, sets, expired(sets, c.config.BackupKeep, in.volumes(), restores), hasLeftovers)
@@ -134,10 +140,16 @@ func (c *coordinator) deleteSet(ctx context.Context, s session, id string) error
 		return errors.New("a restore is under way: try again when it has finished (see `controld backup status`)")
 	}
 	defer c.pruning.Unlock()
-	sets, setsErr := s.Sets(ctx)
-	set, findErr := catalog.Select(sets, id)
-	restores, restoresErr := c.restores(ctx)
-	if err := cmp.Or(setsErr, findErr, restoresErr); err != nil {
+	sets, err := s.Sets(ctx)
+	if err != nil {
+		return err
+	}
+	set, err := catalog.Select(sets, id)
+	if err != nil {
+		return err
+	}
+	restores, err := c.restores(ctx)
+	if err != nil {
 		return err
 	}
 	if err := sitebackup.CheckUnneeded(set.ID, maps.Values(restores)); err != nil {
@@ -162,9 +174,12 @@ func (c *coordinator) removeSets(ctx context.Context, s session, sets []siteback
 	if i := slices.IndexFunc(sets, isUnreadable); i >= 0 {
 		return fmt.Errorf("no space is freed while the manifest of set %s is unreadable: run `controld backup delete %[1]s`", sets[i].ID)
 	}
-	repositories, repositoriesErr := s.Repositories(ctx)
-	checks, checksErr := s.Checks(ctx)
-	if err := cmp.Or(repositoriesErr, checksErr); err != nil {
+	repositories, err := s.Repositories(ctx)
+	if err != nil {
+		return err
+	}
+	checks, err := s.Checks(ctx)
+	if err != nil {
 		return err
 	}
 	needed := snapshotsOf(sets)
@@ -182,15 +197,24 @@ func (c *coordinator) removeSets(ctx context.Context, s session, sets []siteback
 		if checks[name].Damage != "" {
 			continue
 		}
-		deleted, err := deleteOtherSnapshots(ctx, s, name, needed[name])
-		if err == nil && (deleted || hasLeftovers(name)) {
-			err = access.WithReserve(ctx, s.Store, func() error { return s.Restic(name).Prune(ctx) })
-		}
+		err := freeSpace(ctx, s, name, needed[name], hasLeftovers)
 		if err = c.checkIfDamaged(ctx, s, name, err); err != nil {
 			errs = append(errs, fmt.Errorf("free the space in repository %s: %w", name, err))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// freeSpace deletes the snapshots of a repository that are not needed, and prunes it if that can free anything.
+func freeSpace(ctx context.Context, s session, repository string, needed []string, hasLeftovers func(string) bool) error {
+	deleted, err := deleteOtherSnapshots(ctx, s, repository, needed)
+	if err != nil {
+		return err
+	}
+	if !deleted && !hasLeftovers(repository) {
+		return nil
+	}
+	return access.WithReserve(ctx, s.Store, func() error { return s.Restic(repository).Prune(ctx) })
 }
 
 // newestSite returns the site repository with the highest generation. It stays without sets, because it holds the recovery key.
@@ -206,15 +230,22 @@ func newestSite(repositories []string) (newest string) {
 // deleteOtherSnapshots fails if a needed snapshot is missing, because pruning would then delete the data of a kept set.
 func deleteOtherSnapshots(ctx context.Context, s session, repository string, needed []string) (deleted bool, err error) {
 	snapshots, err := s.Snapshots(ctx, repository)
+	if err != nil {
+		return false, err
+	}
 	for _, id := range needed {
-		if err == nil && !slices.Contains(snapshots, id) {
+		if !slices.Contains(snapshots, id) {
 			return false, fmt.Errorf("%w: snapshot %s is missing", restic.ErrDamaged, id)
 		}
 	}
 	for _, id := range snapshots {
-		if err == nil && !slices.Contains(needed, id) {
-			deleted, err = true, s.DeleteSnapshot(ctx, repository, id)
+		if slices.Contains(needed, id) {
+			continue
 		}
+		if err := s.DeleteSnapshot(ctx, repository, id); err != nil {
+			return false, err
+		}
+		deleted = true
 	}
-	return deleted, err
+	return deleted, nil
 }

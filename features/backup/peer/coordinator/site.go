@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,10 +54,16 @@ func (s Site) inventory(ctx context.Context) (inventory, error) {
 		return inventory{}, err
 	}
 	// The PVs are read after the PVCs, so that a PVC that was just bound does not appear to have lost its PV.
-	claims, claimsErr := kube.CoreV1().PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
-	pvs, pvsErr := kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
-	namespaces, namespacesErr := kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
-	if err := cmp.Or(claimsErr, pvsErr, namespacesErr); err != nil {
+	claims, err := kube.CoreV1().PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return inventory{}, fmt.Errorf("list the volumes: %w", err)
+	}
+	pvs, err := kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return inventory{}, fmt.Errorf("list the volumes: %w", err)
+	}
+	namespaces, err := kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
+	if err != nil {
 		return inventory{}, fmt.Errorf("list the volumes: %w", err)
 	}
 	in := inventory{claims: claims.Items, pods: pods, pvs: map[string]*corev1.PersistentVolume{}, namespaces: map[string]metav1.ObjectMeta{}, nodes: nodesByName(nodes)}
@@ -104,15 +109,22 @@ func (s Site) stageState(ctx context.Context, dir string) ([]string, error) {
 		origin.Taken = origin.Taken.UTC().Truncate(time.Second)
 		snapshot := etcddb.Capture(s.Store)
 		after, err := s.Supply.Catalog()
-		if err == nil && after != before {
+		if err != nil {
+			snapshot.Close()
+			return missing, err
+		}
+		if after != before { // The change may also be the cause of supplyErr.
 			snapshot.Close()
 			continue
 		}
-		if err = cmp.Or(err, supplyErr, checkSpace(dir, snapshot.Size()+snapshot.Size()/4)); err == nil {
-			err = etcddb.Write(filepath.Join(dir, sitebackup.SiteSnapshotPath), snapshot, origin)
+		defer snapshot.Close()
+		if supplyErr != nil {
+			return missing, supplyErr
 		}
-		snapshot.Close()
-		return missing, err
+		if err := checkSpace(dir, snapshot.Size()+snapshot.Size()/4); err != nil {
+			return missing, err
+		}
+		return missing, etcddb.Write(filepath.Join(dir, sitebackup.SiteSnapshotPath), snapshot, origin)
 	}
 	return nil, ctx.Err()
 }
@@ -152,7 +164,10 @@ func (s Site) stageBlob(ctx context.Context, d digest.Digest, dir string) error 
 		return nil
 	}
 	// The supply is on a file system of its own.
-	if err := cmp.Or(ctx.Err(), checkSpace(dir, blob.Size())); err != nil {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := checkSpace(dir, blob.Size()); err != nil {
 		return err
 	}
 	return createFile(target, 0o600, blob)

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +46,10 @@ func (s Site) stageHosts(ctx context.Context, dir string) (map[string]string, er
 		default:
 			files, err = hostapi.Call(ctx, s.Hosts.Target(host), sitebackup.NodeConfigFilesRoute, hostapi.None{})
 		}
-		return hostapi.None{}, cmp.Or(err, writeHostFiles(dir, host, files))
+		if err != nil {
+			return hostapi.None{}, err
+		}
+		return hostapi.None{}, writeHostFiles(dir, host, files)
 	}
 	missing := map[string]string{}
 	// The peers go first, so that a node with a peer's name cannot replace that peer's files.
@@ -73,7 +75,10 @@ func writeHostFiles(dir string, host hostclient.Host, files []sitebackup.ConfigF
 			return fmt.Errorf("the host sent a file with the invalid path %q", f.Path)
 		}
 		name = filepath.Join(dir, name)
-		if err := cmp.Or(checkSpace(dir, int64(len(f.Content))), os.MkdirAll(filepath.Dir(name), 0o700)); err != nil {
+		if err := checkSpace(dir, int64(len(f.Content))); err != nil {
+			return err
+		}
+		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 			return err
 		}
 		if err := createFile(name, fs.FileMode(f.Mode).Perm()|0o400, bytes.NewReader(f.Content)); err != nil && !errors.Is(err, fs.ErrExist) {

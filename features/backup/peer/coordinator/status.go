@@ -21,15 +21,24 @@ type reporter struct {
 }
 
 func (r reporter) status() (sitebackup.Status, error) {
-	state, _, stateErr := r.runs.state()
-	volumes, volumesErr := sortedRecords[sitebackup.VolumeStatus](r.runs.Records, sitebackup.VolumesPrefix)
-	restores, restoresErr := sortedRecords[sitebackup.Restore](r.runs.Records, sitebackup.RestoresPrefix)
+	state, _, err := r.runs.state()
+	if err != nil {
+		return sitebackup.Status{}, err
+	}
+	volumes, err := sortedRecords[sitebackup.VolumeStatus](r.runs.Records, sitebackup.VolumesPrefix)
+	if err != nil {
+		return sitebackup.Status{}, err
+	}
+	restores, err := sortedRecords[sitebackup.Restore](r.runs.Records, sitebackup.RestoresPrefix)
+	if err != nil {
+		return sitebackup.Status{}, err
+	}
 	for _, v := range volumes {
 		if v.Reason == lacksDataReason && !slices.ContainsFunc(restores, func(started sitebackup.Restore) bool { return started.Claim == v.Claim }) {
 			restores = append(restores, sitebackup.Restore{Claim: v.Claim, Set: v.LastGoodSet, Phase: sitebackup.PhaseWaiting, Error: "The restore has not started. " + restoreAdvice(v)})
 		}
 	}
-	return sitebackup.Status{Destination: r.destination, State: state, Volumes: volumes, Restores: restores}, cmp.Or(stateErr, volumesErr, restoresErr)
+	return sitebackup.Status{Destination: r.destination, State: state, Volumes: volumes, Restores: restores}, nil
 }
 
 func restoreAdvice(v sitebackup.VolumeStatus) string {

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -71,13 +70,18 @@ func (m *summary) sync(ctx context.Context, maxAge time.Duration) {
 		}
 		m.lastRead = time.Time{}
 	}
-	stored, storeErr := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
-	if storeErr == nil {
-		storeErr = m.writeVolumes(ctx, stored)
-	}
+	storeErr := m.syncFromStore(ctx)
 	if err := errors.Join(err, storeErr); err != nil { // A detached disk is normal between backups.
 		m.log.Debug("cannot update the backup status; retrying", "error", err)
 	}
+}
+
+func (m *summary) syncFromStore(ctx context.Context) error {
+	stored, err := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
+	if err != nil {
+		return err
+	}
+	return m.writeVolumes(ctx, stored)
 }
 
 func (m *summary) readDestination(ctx context.Context) error {
@@ -126,9 +130,12 @@ func volumeHistory(sets []sitebackup.SetInfo) map[string]sitebackup.VolumeStatus
 
 // writeVolumes stores a record for each existing volume, from what is known about it, and deletes the other records.
 func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.VolumeStatus) error {
-	in, inventoryErr := m.source.inventory(ctx)
-	stored, storeErr := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
-	if err := cmp.Or(inventoryErr, storeErr); err != nil {
+	in, err := m.source.inventory(ctx)
+	if err != nil {
+		return err
+	}
+	stored, err := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
+	if err != nil {
 		return err
 	}
 	history := map[[2]string]sitebackup.VolumeStatus{}

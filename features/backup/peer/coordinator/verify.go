@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -35,10 +34,10 @@ func (c *coordinator) verify(ctx context.Context, id string, scheduled bool) (si
 		return strings.ToLower(rand.Text()[:10]), func(ctx context.Context, _ sitebackup.Run, p *progress) ([]string, error) {
 			defer c.summary.refresh(ctx)
 			problems, err := c.checkSets(ctx, s, selected, snapshotsOf(all), p)
-			if err == nil && len(selected) == len(all) {
-				err = c.runs.update(ctx, func(s *sitebackup.State) { s.VerifyScheduleFrom = time.Now().UTC() })
+			if err != nil || len(selected) != len(all) {
+				return problems, err
 			}
-			return problems, err
+			return problems, c.runs.update(ctx, func(s *sitebackup.State) { s.VerifyScheduleFrom = time.Now().UTC() })
 		}, err
 	})
 }
@@ -71,7 +70,9 @@ func (c *coordinator) checkSets(ctx context.Context, s session, sets []sitebacku
 			problems = append(problems, fmt.Sprintf("repository %s is damaged; it holds %s (run `controld backup create`, and then delete the sets that `controld backup list` shows as damaged): %s", name, describeContents(sets, name), damage))
 		}
 		if err != nil {
-			failure = cmp.Or(failure, fmt.Errorf("check repository %s: %w", name, err))
+			if failure == nil {
+				failure = fmt.Errorf("check repository %s: %w", name, err)
+			}
 			if ctx.Err() != nil || c.confirm(ctx, s) != nil {
 				break
 			} // Otherwise the remaining repositories may be readable.
@@ -119,9 +120,11 @@ func (c *coordinator) checkIfDamaged(ctx context.Context, s session, name string
 	if !errors.Is(failure, restic.ErrDamaged) {
 		return failure
 	}
+	failure = fmt.Errorf("%w: run `controld backup create` again", failure)
 	sets, err := s.Sets(ctx)
-	if err == nil {
-		_, err = c.checkRepository(ctx, s, name, snapshotsOf(sets)[name], func(sitebackup.Progress) {})
+	if err != nil {
+		return errors.Join(failure, err)
 	}
-	return errors.Join(fmt.Errorf("%w: run `controld backup create` again", failure), err)
+	_, err = c.checkRepository(ctx, s, name, snapshotsOf(sets)[name], func(sitebackup.Progress) {})
+	return errors.Join(failure, err)
 }
