@@ -35,6 +35,14 @@ func Printable(text string) string {
 	}, text)
 }
 
+// Truncate cuts a text that is longer than maxBytes, without splitting a character, and then appends "...".
+func Truncate(text string, maxBytes int) string {
+	if len(text) <= maxBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxBytes], "") + "..."
+}
+
 func (r Report) writeText(w io.Writer) error {
 	width := len("CHECK")
 	for _, result := range r {

@@ -7,14 +7,13 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/tripod-cluster/tripod/api/fencing"
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -86,12 +85,7 @@ func validateSync(r fencing.SyncRequest) error {
 
 // printable makes a node's text safe for an operator's terminal.
 func printable(text string, maxBytes int) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, text[:min(len(text), maxBytes)])
+	return health.Printable(text[:min(len(text), maxBytes)])
 }
 
 // Routes returns the routes of `controld fencing`, and those that other hosts call.

@@ -8,9 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -55,7 +55,7 @@ func runNodeJob(ctx context.Context, node hostapi.Target, job sitebackup.Job, pr
 			break
 		}
 		if progress != nil {
-			event.Progress.Step = truncate(event.Progress.Step)
+			event.Progress.Step = health.Truncate(event.Progress.Step, maxTextBytes)
 			progress(event.Progress)
 		}
 		if event.Done {
@@ -71,10 +71,10 @@ func runNodeJob(ctx context.Context, node hostapi.Target, job sitebackup.Job, pr
 
 func jobResults(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.VolumeResult, error) {
 	if last.Error != "" && last.TooSmall != nil {
-		return nil, &sitebackup.TooSmallError{Err: errors.New(truncate(last.Error)), AtMost: *last.TooSmall}
+		return nil, &sitebackup.TooSmallError{Err: errors.New(health.Truncate(last.Error, maxTextBytes)), AtMost: *last.TooSmall}
 	}
 	if last.Error != "" {
-		return nil, &jobError{message: truncate(last.Error), full: last.Full, damaged: last.Damaged, disturbed: last.Disturbed}
+		return nil, &jobError{message: health.Truncate(last.Error, maxTextBytes), full: last.Full, damaged: last.Damaged, disturbed: last.Disturbed}
 	}
 	if job.Backup == nil {
 		return nil, nil
@@ -86,7 +86,7 @@ func jobResults(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.Volu
 		if result.Outcome != sitebackup.Saved && result.Outcome != sitebackup.Failed {
 			return nil, fmt.Errorf("the node reported the unexpected outcome %.40q", result.Outcome)
 		}
-		last.Results[i].Reason = truncate(result.Reason)
+		last.Results[i].Reason = health.Truncate(result.Reason, maxTextBytes)
 	}
 	return last.Results, nil
 }
@@ -102,11 +102,4 @@ func (e *jobError) Error() string { return e.message }
 func (e *jobError) Is(target error) bool {
 	return e.full && target == sitebackup.ErrFull || e.damaged && target == restic.ErrDamaged ||
 		e.disturbed && target == sitebackup.ErrDisturbed
-}
-
-func truncate(text string) string {
-	if len(text) <= maxTextBytes {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
 }

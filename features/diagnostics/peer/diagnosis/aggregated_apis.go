@@ -37,7 +37,7 @@ func (a *API) checkAggregatedAPIs(ctx context.Context) []health.Result {
 				cause = condition.Message
 			}
 		}
-		return check.Found(health.Newf(health.AggregatedAPIFailing, "", "the peer %s cannot reach the API %s, which also blocks the deletion of namespaces: %s", a.Peer, api.Name, truncate(cause)).
+		return check.Found(health.Newf(health.AggregatedAPIFailing, "", "the peer %s cannot reach the API %s, which also blocks the deletion of namespaces: %s", a.Peer, api.Name, health.Truncate(cause, maxTextBytes)).
 			WithSubject(api.Name).
 			WithNextStep(fmt.Sprintf("Repair the pods of the Service %s/%s. If its application was removed, run `kubectl delete apiservice %s`.", api.Spec.Service.Namespace, api.Spec.Service.Name, api.Name)))
 	})

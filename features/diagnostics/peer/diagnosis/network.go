@@ -151,7 +151,7 @@ func firewallWarning(host string, rule doctor.FirewallRule) health.Warning {
 		message = fmt.Sprintf("the nftables rule %s dropped %d packets while the probes failed", name, rule.Packets)
 		change = fmt.Sprintf("Accept the pod network before that rule, or run `nft delete rule %s` if the rule is a mistake.", name)
 	}
-	w := health.New(health.FirewallRuleSuspected, host, truncate(message)).WithSubject(truncate(name))
+	w := health.New(health.FirewallRuleSuspected, host, health.Truncate(message, maxTextBytes)).WithSubject(health.Truncate(name, maxTextBytes))
 	if !plainChainName.MatchString(rule.Chain) {
 		return w
 	}

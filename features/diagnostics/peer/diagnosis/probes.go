@@ -98,7 +98,7 @@ func (n *probedNode) results() []health.Result {
 	if len(n.request.LoadBalancers) > 0 {
 		checks = append(slices.Clone(checks), health.CheckLoadBalancers)
 	}
-	warning := health.Newf(health.DoctorIncomplete, n.host.Name, "cannot run the active probes: %s", truncate(n.err.Error()))
+	warning := health.Newf(health.DoctorIncomplete, n.host.Name, "cannot run the active probes: %s", health.Truncate(n.err.Error(), maxTextBytes))
 	return append(skipOn(n.host.Name, "the probes did not finish", checks...), health.CheckHosts.Found(warning))
 }
 

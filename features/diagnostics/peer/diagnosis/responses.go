@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/tripod-cluster/tripod/api/health"
@@ -50,29 +49,22 @@ func acceptResults(host hostclient.Host, results []health.Result) (accepted []he
 				result = check.Found(w)
 			}
 		}
-		result.Reporter, result.Message = host.Name, truncate(result.Message)
+		result.Reporter, result.Message = host.Name, health.Truncate(result.Message, maxTextBytes)
 		accepted = append(accepted, result)
 	}
 	return accepted
 }
 
 func nodeWarning(node string, reported health.Warning) health.Warning {
-	w := health.New(reported.Code, node, truncate(reported.Message))
+	w := health.New(reported.Code, node, health.Truncate(reported.Message, maxTextBytes))
 	if _, known := health.Lookup(w.Code); !known { // The node may run a later release.
 		w = health.New(health.UnknownNodeProblem, node, w.Message)
 	}
 	if reported.Severity == health.SeverityInfo {
 		w.Severity = health.SeverityInfo
 	}
-	w.Subject, w.Since = truncate(reported.Subject), reported.Since
+	w.Subject, w.Since = health.Truncate(reported.Subject, maxTextBytes), reported.Since
 	return w
-}
-
-func truncate(text string) string {
-	if len(text) <= maxTextBytes {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
 }
 
 func skipOn(host, reason string, checks ...health.Check) (results []health.Result) {
@@ -133,10 +125,10 @@ func explainFailure(h inspectedHost, addressIsUp bool) health.Warning {
 		return health.Newf(health.DaemonUnreachable, host.Name, "%s accepts connections, but does not respond", daemon).WithSubject(daemon).
 			WithNextStep(fmt.Sprintf("Run `%[1]s status` on the host. If that hangs, check the host's load and disks, and restart %[1]s. Otherwise, look for an MTU mismatch on the way to the host.", daemon))
 	case isSilence(err) && !addressIsUp: // The message is the same for both daemons, so that the report has it once.
-		return health.Newf(health.HostUnreachable, host.Name, "no daemon at %s responds to this peer", truncate(host.Address))
+		return health.Newf(health.HostUnreachable, host.Name, "no daemon at %s responds to this peer", health.Truncate(host.Address, maxTextBytes))
 	case isSilence(err), errors.Is(err, syscall.ECONNREFUSED):
-		return health.Newf(health.DaemonUnreachable, host.Name, "cannot reach %s: %s", daemon, truncate(err.Error())).WithSubject(daemon).
+		return health.Newf(health.DaemonUnreachable, host.Name, "cannot reach %s: %s", daemon, health.Truncate(err.Error(), maxTextBytes)).WithSubject(daemon).
 			WithNextStep(fmt.Sprintf("Run `%[1]s status` on the host. If it is stopped, run `systemctl start %[1]s`. If it is serving, open TCP port %d in the firewall.", daemon, host.Port))
 	}
-	return health.Newf(health.DoctorIncomplete, host.Name, "cannot check %s: %s", daemon, truncate(err.Error())).WithSubject(daemon)
+	return health.Newf(health.DoctorIncomplete, host.Name, "cannot check %s: %s", daemon, health.Truncate(err.Error(), maxTextBytes)).WithSubject(daemon)
 }

@@ -89,7 +89,7 @@ func (a *API) webhookResult(hook webhook, err error) health.Result {
 		effect = "are admitted without it"
 	}
 	return health.CheckWebhooks.Found(
-		health.Newf(health.WebhookFailing, "", "the peer %s cannot call the webhook %s, so the requests that it selects %s: %s", a.Peer, hook.Name, effect, truncate(err.Error())).
+		health.Newf(health.WebhookFailing, "", "the peer %s cannot call the webhook %s, so the requests that it selects %s: %s", a.Peer, hook.Name, effect, health.Truncate(err.Error(), maxTextBytes)).
 			WithSubject(hook.configuration + "/" + hook.Name).
 			WithNextStep(fmt.Sprintf("Repair the webhook's pods, Service or caBundle. If its application was removed, run `kubectl delete %s`.", hook.configuration)))
 }

@@ -62,15 +62,15 @@ func workloadWarnings(pods []*podtable.Row, now time.Time) (warnings []health.Wa
 
 func containerWarning(pod *corev1.Pod, status corev1.ContainerStatus, now time.Time) (_ health.Warning, found bool) {
 	if waiting := status.State.Waiting; waiting != nil && slices.Contains(imageErrorReasons, waiting.Reason) {
-		image := truncate(containerSpec(pod, status.Name).Image)
-		return health.Newf(health.ImageUnavailable, "", "the image %s is not available: %s", image, truncate(waiting.Message)).WithSubject(image), true
+		image := health.Truncate(containerSpec(pod, status.Name).Image, maxTextBytes)
+		return health.Newf(health.ImageUnavailable, "", "the image %s is not available: %s", image, health.Truncate(waiting.Message, maxTextBytes)).WithSubject(image), true
 	}
 	if !isOOMLoop(status, now) {
 		return health.Warning{}, false
 	}
 	workload, limit := pod.Name, "no memory limit of its own"
 	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil && owner.Kind != "Node" {
-		workload = truncate(owner.Name)
+		workload = health.Truncate(owner.Name, maxTextBytes)
 	}
 	if memory, set := containerSpec(pod, status.Name).Resources.Limits[corev1.ResourceMemory]; set {
 		limit = "a memory limit of " + memory.String()
