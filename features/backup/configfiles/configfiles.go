@@ -74,16 +74,13 @@ func (c *collector) addDirectory(path string, named bool) error {
 	if _, err := os.Readlink(path); err == nil && !named {
 		return nil // Links to directories can form a cycle.
 	}
-	entries, err := os.ReadDir(path)
-	if err != nil {
-		return err
-	}
+	entries, err := os.ReadDir(path) // The entries before an error count, because add tolerates some errors.
 	for _, entry := range entries {
 		if err := c.add(filepath.Join(path, entry.Name()), false); err != nil {
 			return err
 		}
 	}
-	return nil
+	return err
 }
 
 func (c *collector) addFile(path string, mode fs.FileMode, named bool) error {

@@ -35,12 +35,15 @@ type pendingPeer struct {
 // pendingPeers returns the peers that do not serve a version yet. A new peer has no report, and starts with that version.
 func (m *Manager) pendingPeers(want kubeversion.Minor) (pending []pendingPeer, err error) {
 	reports, err := records.List[peerReport](m.Records, reportsPrefix)
+	if err != nil {
+		return nil, err
+	}
 	for _, member := range m.Raft.Members() {
 		if r, found := reports[member.ID.String()]; found && r.Minor != want {
 			pending = append(pending, pendingPeer{member.ID.String(), member.Name, r})
 		}
 	}
-	return pending, err
+	return pending, nil
 }
 
 // followVersion keeps this peer's report current, and restarts the peer when the cluster's version has changed.

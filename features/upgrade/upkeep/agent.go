@@ -237,9 +237,7 @@ func (a Agent) install(ctx context.Context, j *acceptedTask) (err error) {
 		}
 	}
 	if j.Failed == "" {
-		if err = a.installDownloaded(j.Change, resumed); err == nil {
-			err = a.waitForHealthyDaemon(ctx)
-		}
+		err := a.installAndCheck(ctx, j.Change, resumed)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -253,11 +251,22 @@ func (a Agent) install(ctx context.Context, j *acceptedTask) (err error) {
 	if j.OneWay {
 		return fmt.Errorf("%s\nThe host keeps the new packages, because the earlier %s cannot read the new store format: fix the cause and run `controld upgrade` again, or restore the snapshot with the earlier packages", j.Failed, a.Daemon)
 	}
-	if err = a.rollBack(); err == nil {
-		err = a.waitForHealthyDaemon(ctx)
-	}
-	if err != nil {
+	if err := a.rollBackAndCheck(ctx); err != nil {
 		return fmt.Errorf("%s\nThe rollback to the packages in %s also failed: %w", j.Failed, a.file("old"), err)
 	}
 	return fmt.Errorf("%s\nThe host was rolled back to its previous packages, and %s is serving", j.Failed, a.Daemon)
+}
+
+func (a Agent) installAndCheck(ctx context.Context, c *packageChange, resumed bool) error {
+	if err := a.installDownloaded(c, resumed); err != nil {
+		return err
+	}
+	return a.waitForHealthyDaemon(ctx)
+}
+
+func (a Agent) rollBackAndCheck(ctx context.Context) error {
+	if err := a.rollBack(); err != nil {
+		return err
+	}
+	return a.waitForHealthyDaemon(ctx)
 }
