@@ -10,13 +10,13 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/api/nodefeed"
 	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply/relay"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
@@ -50,12 +50,15 @@ func (s *supplyState) setHasImages(hasImages bool) {
 // resync calls update periodically until ctx ends, and more often while its last call has failed.
 func (s *supplyState) resync(ctx context.Context, update func()) {
 	var last time.Time
-	wait.Until(func() {
+	if ctx.Err() != nil {
+		return
+	}
+	delay.Repeat(ctx, mirrorRetryInterval, func() {
 		if s.Problem() != "" || time.Since(last) >= mirrorResyncInterval {
 			last = time.Now()
 			update()
 		}
-	}, mirrorRetryInterval, ctx.Done())
+	})
 }
 
 // Manager configures containerd's registry mirrors, and passes apt settings and tasks to the upgrade agent.
@@ -157,9 +160,10 @@ func (m *Manager) runPackageUpgradeRelay(ctx context.Context, apt <-chan *upkeep
 		},
 		Tell: func(ctx context.Context, r upkeepapi.Report) error {
 			b, err := json.Marshal(r)
-			if err == nil {
-				_, err = api.Post().AbsPath(upkeepapi.Path).SetHeader("Content-Type", "application/json").Body(b).DoRaw(ctx)
+			if err != nil {
+				return err
 			}
+			_, err = api.Post().AbsPath(upkeepapi.Path).SetHeader("Content-Type", "application/json").Body(b).DoRaw(ctx)
 			return err
 		}}.Run(ctx)
 }

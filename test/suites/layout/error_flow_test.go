@@ -22,8 +22,7 @@ var (
 
 // eagerCallExemptions lists the files, as patterns, that may pass a call to cmp.Or after an error, with the reason.
 var eagerCallExemptions = map[string]string{
-	"features/ceph/...":    "the calls only validate their arguments or construct an error",
-	"features/upgrade/...": "some calls must run after an error too, and are not yet separated from the others",
+	"features/ceph/...": "the calls only validate their arguments or construct an error",
 }
 
 // isError reports whether the names in an expression show that it is an error.
