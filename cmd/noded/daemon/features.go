@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/node/cis"
 	"github.com/tripod-cluster/tripod/features/security/node/hardening"
 	sitednsnode "github.com/tripod-cluster/tripod/features/sitedns/node"
+	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	upgradenode "github.com/tripod-cluster/tripod/features/upgrade/node"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
@@ -50,7 +51,8 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.certs.Feature(d.agent.Node),
 		d.api.feature(),
 		d.supply.Feature(),
-		upgradenode.BlobRelay(d.api.client, d.agent.ImageDirs),
+		upgradenode.Feature(d.node, Upkeep),
+		supplynode.BlobRelay(d.api.client, d.agent.ImageDirs),
 		timeSyncFeature(n),
 		checker.feature(),
 		feature.Of(feature.Forever("reload", reload.run)),

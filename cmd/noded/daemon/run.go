@@ -35,7 +35,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/node/certs"
 	"github.com/tripod-cluster/tripod/features/security/node/cis"
 	"github.com/tripod-cluster/tripod/features/security/node/hardening"
-	upgradenode "github.com/tripod-cluster/tripod/features/upgrade/node"
+	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/kube/relist"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
@@ -75,7 +75,7 @@ type daemon struct {
 	security  security.Settings // the settings that this process runs with
 	networks  *networksnode.Manager
 	addresses *readdressnode.Manager
-	supply    *upgradenode.Manager
+	supply    *supplynode.Manager
 	metrics   *prometheus.Registry
 
 	serviceInformers informers.SharedInformerFactory // Services and EndpointSlices, for pod environment variables, the proxy and DNS
@@ -104,7 +104,7 @@ func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, 
 	}}
 	d.certs = &certs.Manager{Node: d.node}
 	d.networks = &networksnode.Manager{Node: d.node}
-	d.supply = &upgradenode.Manager{Node: d.node, Agent: Upkeep}
+	d.supply = &supplynode.Manager{Node: d.node}
 	level, err := cfg.Level()
 	if err != nil {
 		return nil, err

@@ -20,7 +20,7 @@ import (
 	networksnode "github.com/tripod-cluster/tripod/features/networks/node"
 	readdressnode "github.com/tripod-cluster/tripod/features/readdress/node"
 	"github.com/tripod-cluster/tripod/features/security/node/certs"
-	upgradenode "github.com/tripod-cluster/tripod/features/upgrade/node"
+	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -110,7 +110,7 @@ type statusCollector struct {
 	certs           *certs.Manager
 	networks        *networksnode.Manager
 	addresses       *readdressnode.Manager
-	supply          *upgradenode.Manager
+	supply          *supplynode.Manager
 	agent           *nodeagent.Agent
 	podNetwork      *network.Network
 	failureDetector *failuredetector.Detector

@@ -1,7 +1,7 @@
 package daemon
 
 import (
-	upgradenode "github.com/tripod-cluster/tripod/features/upgrade/node"
+	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 )
 
@@ -9,4 +9,4 @@ import (
 var Upkeep = upkeep.Place{Daemon: "noded"}
 
 // ResetSupply removes the peers from containerd's registry mirror configuration.
-func ResetSupply() error { return upgradenode.RegistryMirrors("").Set(nil) }
+func ResetSupply() error { return supplynode.RegistryMirrors("").Set(nil) }

@@ -1,9 +1,8 @@
-// Package node connects a node to the cluster's registry and apt repository, and relays its upgrade tasks.
+// Package node connects a node to the cluster's registry.
 package node
 
 import (
 	"context"
-	"encoding/json"
 	"net"
 	"net/netip"
 	"sync"
@@ -13,9 +12,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/api/nodefeed"
-	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply/relay"
-	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
@@ -61,34 +58,27 @@ func (s *supplyState) resync(ctx context.Context, update func()) {
 	})
 }
 
-// Manager configures containerd's registry mirrors, and passes apt settings and tasks to the upgrade agent.
+// Manager configures containerd's registry mirrors.
 type Manager struct {
-	Node  *feature.Node
-	Agent upkeep.Place
+	Node *feature.Node
 
 	supply supplyState
 }
 
 // Feature returns the Manager's tasks.
 func (m *Manager) Feature() feature.Feature {
-	apt := make(chan *upkeepapi.Apt)
 	applier := feature.Applier[nodefeed.Supply]{
 		Name:  "supply settings",
 		Field: func(s nodefeed.Settings) *nodefeed.Supply { return s.Supply },
-		Apply: func(ctx context.Context, s *nodefeed.Supply) error {
+		Apply: func(_ context.Context, s *nodefeed.Supply) error {
 			m.supply.setHasImages(s.Images)
 			m.UpdateRegistryMirrors()
-			select {
-			case apt <- s.Apt:
-			case <-ctx.Done():
-			}
-			return nil // The mirrors and the relay retry by themselves.
+			return nil // The mirrors retry by themselves.
 		},
 	}
 	return feature.Feature{Tasks: []feature.Task{
 		applier.Task(m.Node),
 		feature.Forever("registry mirrors", m.syncRegistryMirrors),
-		feature.Forever("package upgrades", func(ctx context.Context) { m.runPackageUpgradeRelay(ctx, apt) }),
 	}}
 }
 
@@ -144,26 +134,4 @@ func (m *Manager) syncRegistryMirrors(ctx context.Context) {
 	// AddEventHandler fails only while noded is stopping.
 	_, _ = m.Node.Informers.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: onNodeUpdate, UpdateFunc: func(_, o any) { onNodeUpdate(o) }})
 	m.supply.resync(ctx, m.UpdateRegistryMirrors)
-}
-
-// runPackageUpgradeRelay relays package tasks and reports between the cluster and this host's upgrade agent.
-func (m *Manager) runPackageUpgradeRelay(ctx context.Context, apt <-chan *upkeepapi.Apt) {
-	api := m.Node.Kube.CoreV1().RESTClient()
-	upkeep.TaskRelay{Place: m.Agent, AptSettings: apt, Log: m.Node.Log,
-		Next: func(ctx context.Context, after string) (w upkeepapi.DesiredState, err error) {
-			b, err := api.Get().AbsPath(upkeepapi.Path).Param("after", after).MaxRetries(0).DoRaw(ctx)
-			if err != nil {
-				return w, err
-			}
-			err = json.Unmarshal(b, &w)
-			return w, err
-		},
-		Tell: func(ctx context.Context, r upkeepapi.Report) error {
-			b, err := json.Marshal(r)
-			if err != nil {
-				return err
-			}
-			_, err = api.Post().AbsPath(upkeepapi.Path).SetHeader("Content-Type", "application/json").Body(b).DoRaw(ctx)
-			return err
-		}}.Run(ctx)
 }
