@@ -14,7 +14,7 @@ const leaderCheckInterval = 15 * time.Second
 
 var (
 	errCommandRunning = errors.New("another `controld storage` command is running on this peer: wait for it, or interrupt it")
-	errOutdatedLeader = errors.New("runs an earlier release: run this command there, or upgrade that peer")
+	errOutdatedLeader = errors.New("runs 0.2.0: run this command there, or upgrade that peer")
 )
 
 // preflightFunc checks a request, and returns the change to store.

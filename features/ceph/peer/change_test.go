@@ -131,7 +131,7 @@ func TestFollow_EndsAChangeThatTheLeaderCannotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newChangeStore()
 		err := s.follow(t.Context(), beginChange(t, s, addRequest), nil, func() error { return errOutdatedLeader })
-		wantText(t, "error", errorText(err), "earlier release")
+		wantText(t, "error", errorText(err), "runs 0.2.0")
 		wantText(t, "status", listedChanges(t, s), "")
 	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// Only an earlier release makes volumes share a namespace, so a cluster without any is rarely checked.
+	// Only 0.2.0 makes volumes share a namespace, so a cluster without any is rarely checked.
 	exposedInterval, isolatedInterval = time.Minute, time.Hour
 	// migrationRetryDelay keeps a copy that always fails from loading Ceph permanently.
 	migrationRetryDelay = 15 * time.Minute

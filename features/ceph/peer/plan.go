@@ -101,7 +101,7 @@ func (c Change) advance(o changeObservation) Change {
 	return c.enter(c.nextPhase(o))
 }
 
-// checkInterruption ends a change that must not be resumed. A rollback is never refused, and an earlier release leaves the
+// checkInterruption ends a change that must not be resumed. A rollback is never refused, and 0.2.0 leaves the
 // record alone while the operator goes on changing Ceph.
 func (c Change) checkInterruption(now time.Time, upgradePlan int64) Change {
 	switch {
