@@ -176,11 +176,13 @@ type joinClient struct {
 	tok   pki.Token
 	host  string
 	nonce string // see joinNonceFile
+	// kubernetes is the version that the requests declare for this host.
+	kubernetes kubeversion.Minor
 }
 
 func newJoinClient(tok pki.Token, host string) *joinClient {
 	return &joinClient{
-		tok: tok, host: host, url: "https://" + host + membershipapi.JoinPath,
+		tok: tok, host: host, url: "https://" + host + membershipapi.JoinPath, kubernetes: kubeversion.Built,
 		http: http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{TLSClientConfig: pki.PinnedTLS(tok.CAHash, nil), ForceAttemptHTTP2: true}},
 	}
 }
@@ -207,7 +209,7 @@ func (j *joinClient) post(ctx context.Context, r membershipapi.JoinRequest, dryR
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set(peer.JoinVersionHeader, strconv.Itoa(peer.JoinVersion))
 	req.Header.Set(peer.JoinDryRunHeader, strconv.FormatBool(dryRun))
-	req.Header.Set(peer.JoinKubernetesHeader, kubeversion.Built.String())
+	req.Header.Set(peer.JoinKubernetesHeader, j.kubernetes.String())
 	req.Header.Set(peer.JoinNonceHeader, j.nonce)
 	resp, err := j.http.Do(req)
 	if err != nil {

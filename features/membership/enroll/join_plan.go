@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
@@ -49,8 +50,10 @@ func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, heal
 	if err != nil {
 		return failed(err)
 	}
-	if response.KubernetesMinor == 0 { // Every release from the floor on sends it.
-		return failed(fixableError{fmt.Sprintf("%s runs a version before %s", host, release.Floor), release.UpgradeFirst})
+	if response.KubernetesMinor == 0 { // Every release after 0.2.0 sends it.
+		if err := client.checkFloor(ctx, joinRequest(o.Config, id)); err != nil {
+			return failed(err)
+		}
 	}
 	if err := o.CheckSettings.run(o.Config, response.KubernetesMinor); err != nil {
 		return joinPlan{}, append(report, failedCheck(health.CheckConfiguration, err, ""))
@@ -59,4 +62,20 @@ func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, heal
 	return joinPlan{id, client, response}, append(report,
 		health.CheckCluster.Pass(fmt.Sprintf("%s accepts the token, the name and the address, and the clocks agree", host)),
 		existingNetworksCheck(id), proxyCheck(id))
+}
+
+// checkFloor returns an error if the peer that has accepted r runs a release before 0.2.0. Such a peer answers as 0.2.0
+// does, and a hardened cluster's peer token cannot read /version. But only 0.2.0 refuses a host with a Kubernetes version
+// that is too old.
+func (j *joinClient) checkFloor(ctx context.Context, r membershipapi.JoinRequest) error {
+	outdated := *j
+	outdated.kubernetes = 1
+	_, err := outdated.dryRun(ctx, r)
+	if errors.As(err, new(refusedError)) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return fixableError{fmt.Sprintf("%s runs a version before %s", j.host, release.Floor), release.UpgradeFirst}
 }

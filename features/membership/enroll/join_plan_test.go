@@ -51,3 +51,24 @@ func TestJoin_RefusesAClusterBelowTheFloor(t *testing.T) {
 		t.Errorf("got %s, want a refusal with the next step", got)
 	}
 }
+
+// 0.2.0 omits KubernetesMinor as the releases before it do, but checks the version that a host declares.
+func TestJoin_AcceptsAPeerOfTheFloor(t *testing.T) {
+	token, host := cluster(t, 0, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get(peer.JoinDryRunHeader) != "true" {
+			t.Error("got a request that uses up the token, want only dry runs")
+		}
+		declared, err := kubeversion.Parse(r.Header.Get(peer.JoinKubernetesHeader))
+		if err := errors.Join(err, kubeversion.CheckPeer(declared, kubeversion.Built)); err != nil {
+			peer.WriteRefusal(w, http.StatusConflict, err)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(membershipapi.JoinResponse{Cluster: peer.DefaultCluster()})
+	})
+	enterIsolatedNamespaces(t)
+	o := JoinOptions{Config: peer.Config{StateDir: t.TempDir()}, Line: token.Word() + "@" + host}
+	_, report := o.plan(t.Context(), peer.Identity{ID: "1", Name: "b", Address: hostAddress})
+	if err := report.Err(); err != nil {
+		t.Errorf("got %v, want the join accepted", err)
+	}
+}
