@@ -24,7 +24,7 @@ func init() {
 }
 
 // ReadCertFiles returns the certificates in the files as PEM. A file holds X.509 certificates or a PKCS #7 bundle, encoded
-// as PEM, DER or plain base64. Text may be UTF-8, or UTF-16 with a byte order mark.
+// as PEM, DER or plain base64. Text may be UTF-8 or UTF-16.
 func ReadCertFiles(paths []string) ([]byte, error) {
 	var all []*x509.Certificate
 	for _, path := range paths {
@@ -53,8 +53,12 @@ func readCertFile(path string) ([]*x509.Certificate, error) {
 	return decodeCerts(data)
 }
 
+// asciiText removes byte order marks, and the zero bytes of ASCII characters in UTF-16. A decoder would lose certificates,
+// because a chain that was joined from several files can have both encodings.
+var asciiText = strings.NewReplacer("\xef\xbb\xbf", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "")
+
 func decodeCerts(data []byte) ([]*x509.Certificate, error) {
-	text := string(textfile.Normalize(data))
+	text := asciiText.Replace(string(data))
 	if strings.Contains(text, "-----BEGIN") {
 		return decodePEMCerts([]byte(text))
 	}

@@ -147,15 +147,23 @@ func TestReadCertFiles_Formats(t *testing.T) {
 	der := testca.OpenSSL(t, "x509", "-in", path, "-outform", "DER")
 	pkcs7 := testca.OpenSSL(t, "crl2pkcs7", "-nocrl", "-certfile", path)
 	crlf := bytes.ReplaceAll(chain, []byte("\n"), []byte("\r\n"))
-	utf16 := []byte{0xff, 0xfe}
-	for _, b := range crlf {
-		utf16 = append(utf16, b, 0)
+	littleEndian := func(ascii []byte) []byte {
+		text := []byte{0xff, 0xfe}
+		for _, b := range ascii {
+			text = append(text, b, 0)
+		}
+		return text
 	}
+	utf16 := littleEndian(crlf)
 	for name, files := range map[string][][]byte{
 		"root first, without a newline": {slices.Concat(bytes.TrimSpace(root.Chain), own)},
 		"text before PEM, duplicates":   {testca.OpenSSL(t, "x509", "-in", path, "-text"), chain},
 		"BOM and CRLF":                  {append([]byte("\xef\xbb\xbf"), crlf...)},
 		"UTF-16":                        {utf16},
+		"UTF-16 without a BOM":          {utf16[2:]},
+		"UTF-16 appended to ASCII":      {slices.Concat(root.Chain, utf16)},
+		"ASCII appended to UTF-16":      {slices.Concat(littleEndian(own), bytes.Repeat(root.Chain, 2))},
+		"terminated by a zero byte":     {append(bytes.Clone(bytes.TrimSpace(chain)), 0)},
 		"DER":                           {der, root.Chain},
 		"base64":                        {[]byte(base64.StdEncoding.EncodeToString(der)), root.Chain},
 		"PKCS #7 in PEM":                {pkcs7},
