@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"k8s.io/apimachinery/pkg/util/wait"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -14,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/auth/controllerauth"
 	"github.com/tripod-cluster/tripod/api/peerapi"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/fairness"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // UseSchedulerPriority gives the requests of a loopback configuration the scheduler's priority level. Do not use it for
@@ -45,7 +45,7 @@ func installFairness(front, kube *genericapiserver.Config, client kubernetes.Int
 
 // createPriorityLevels retries until it succeeds or ctx ends.
 func createPriorityLevels(ctx context.Context, client kubernetes.Interface) {
-	_ = wait.PollUntilContextCancel(ctx, 10*time.Second, true, func(ctx context.Context) (bool, error) {
+	_ = delay.Poll(ctx, 10*time.Second, func(ctx context.Context) (bool, error) {
 		err := fairness.CreateLevels(ctx, client.FlowcontrolV1())
 		if err != nil && ctx.Err() == nil {
 			slog.Warn("cannot create the priority levels of the scheduler and the controllers; retrying", "error", err)

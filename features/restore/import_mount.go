@@ -8,8 +8,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/utils/ptr"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // mountLabel marks the pods of MountVolume, and exempts them from holdPolicy.
@@ -38,7 +39,7 @@ func (c *Cluster) MountVolume(ctx context.Context, namespace, name, node string)
 		return "", fmt.Errorf("create the pod that mounts the volume: %w", err)
 	}
 	var readErr error
-	err = wait.PollUntilContextTimeout(ctx, time.Second, c.RetryFor, true, func(ctx context.Context) (bool, error) {
+	err = delay.PollFor(ctx, time.Second, c.RetryFor, func(ctx context.Context) (bool, error) {
 		live, err := c.core("pods", namespace).Get(ctx, pod.Name, metav1.GetOptions{})
 		if err != nil {
 			readErr = err
@@ -94,7 +95,7 @@ func mountPod(claim *object, node string) *corev1.Pod {
 }
 
 func (c *Cluster) unmountVolumes(ctx context.Context, namespace string) error {
-	err := wait.PollUntilContextTimeout(ctx, time.Second, c.RetryFor, true, func(ctx context.Context) (bool, error) {
+	err := delay.PollFor(ctx, time.Second, c.RetryFor, func(ctx context.Context) (bool, error) {
 		found, err := c.deleteSelected(ctx, "unmounting the volumes", c.core("pods", namespace), metav1.ListOptions{LabelSelector: mountLabel})
 		return found == 0, err
 	})

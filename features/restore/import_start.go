@@ -10,8 +10,9 @@ import (
 
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/util/retry"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // startStage orders the held objects of all namespaces that start together.
@@ -288,7 +289,7 @@ func (c *Cluster) awaitBackends(ctx context.Context, s *Step, progress Progress)
 		}
 		client := c.Client.Resource(discoveryv1.SchemeGroupVersion.WithResource("endpointslices")).Namespace(b.Namespace)
 		var readErr error
-		err := wait.PollUntilContextTimeout(ctx, time.Second, c.RetryFor, true, func(ctx context.Context) (bool, error) {
+		err := delay.PollFor(ctx, time.Second, c.RetryFor, func(ctx context.Context) (bool, error) {
 			list, err := client.List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + b.Name})
 			if ctx.Err() != nil && s.Error != "" { // The last answer stands.
 				return false, nil

@@ -11,8 +11,8 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 )
 
@@ -68,7 +68,7 @@ func (c *Cluster) checkInRestoredNamespace(ctx context.Context, plan *Plan, prog
 	err := inParallel(ctx, c, "checking the plan", steps, func(ctx context.Context, step *Step) error {
 		trial := *step // The plan that the operator has confirmed stays as it is.
 		trial.saved, trial.toCreate = step.saved.DeepCopy(), step.toCreate.DeepCopy()
-		return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (bool, error) {
+		return delay.Poll(ctx, time.Second, func(ctx context.Context) (bool, error) {
 			_, err := c.tryWrite(ctx, &trial)
 			isRejected := plan.isRejection(err)
 			// Admission reads the Namespace from a cache, and the webhook of another namespace may still be starting.

@@ -12,7 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 
 // awaitController polls for up to RetryFor, also through temporary errors.
 func (c *Cluster) awaitController(ctx context.Context, isDone func(context.Context) (bool, error)) error {
-	return wait.PollUntilContextTimeout(ctx, 100*time.Millisecond, c.RetryFor, true, func(context.Context) (bool, error) {
+	return delay.PollFor(ctx, 100*time.Millisecond, c.RetryFor, func(context.Context) (bool, error) {
 		done, err := isDone(ctx)
 		if isTemporary(err) {
 			return false, nil

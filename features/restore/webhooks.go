@@ -16,7 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/util/retry"
@@ -257,7 +256,7 @@ func (c *Cluster) awaitWebhooks(ctx context.Context, plan *Plan) error {
 	for _, e := range plan.exemptions {
 		isDown := func(service string) bool {
 			c.showProgress("waiting for a ready pod of Service %s", service)
-			return wait.PollUntilContextCancel(waitCtx, time.Second, true, func(context.Context) (bool, error) {
+			return delay.Poll(waitCtx, time.Second, func(context.Context) (bool, error) {
 				isReady, err := c.hasReadyEndpoint(ctx, plan.Namespace, service)
 				return err == nil && isReady, nil
 			}) != nil

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // catchUpTimeout limits Follower.Current. It is shorter than a starting node's wait for its first update.
@@ -110,7 +111,7 @@ func (f *Follower) awaitLastWrite(ctx context.Context, w *watchedResource) bool 
 		return false
 	}
 	revision, err := f.LastWrite(w.resource)
-	return err == nil && wait.PollUntilContextTimeout(ctx, 5*time.Millisecond, lastWriteWait, true, func(context.Context) (bool, error) {
+	return err == nil && delay.PollFor(ctx, 5*time.Millisecond, lastWriteWait, func(context.Context) (bool, error) {
 		return revision <= w.verifiedRevision || w.reachedRevision(revision), nil
 	}) == nil
 }
@@ -120,7 +121,7 @@ func (f *Follower) waitForWatermark(ctx context.Context, resource schema.GroupRe
 	if err != nil {
 		return fmt.Errorf("read the revision of %s from the store: %w", resource, err)
 	}
-	if err := wait.PollUntilContextCancel(ctx, 5*time.Millisecond, true, func(context.Context) (bool, error) { return reached(m), nil }); err != nil {
+	if err := delay.Poll(ctx, 5*time.Millisecond, func(context.Context) (bool, error) { return reached(m), nil }); err != nil {
 		return fmt.Errorf("the cached %s are older than revision %d: %w", resource, m.Revision, err)
 	}
 	return nil

@@ -11,10 +11,10 @@ import (
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/features/restore"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // An exemption is one renewal of the match condition by which a webhook skips a namespace during its restore.
@@ -28,7 +28,7 @@ type exemption struct {
 // expireExemptions removes each exemption that this leader has seen unchanged for its lifetime, until ctx ends.
 func expireExemptions(ctx context.Context, connect func() (kubernetes.Interface, error)) error {
 	firstSeen := map[exemption]time.Time{}
-	return wait.PollUntilContextCancel(ctx, restore.ExemptionLifetime/4, true, func(ctx context.Context) (bool, error) {
+	return delay.Poll(ctx, restore.ExemptionLifetime/4, func(ctx context.Context) (bool, error) {
 		client, err := connect()
 		if err != nil { // A peer can lead before its API serves.
 			return false, nil

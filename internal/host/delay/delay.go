@@ -33,3 +33,22 @@ func Repeat(ctx context.Context, interval time.Duration, work func()) {
 		work()
 	}
 }
+
+// Poll is like Until for a check that can fail. It returns the check's first error, or that of ctx.
+func Poll(ctx context.Context, interval time.Duration, check func(context.Context) (done bool, err error)) error {
+	for {
+		if done, err := check(ctx); done || err != nil {
+			return err
+		}
+		if !Sleep(ctx, interval) {
+			return ctx.Err()
+		}
+	}
+}
+
+// PollFor is like Poll, but ends after timeout.
+func PollFor(ctx context.Context, interval, timeout time.Duration, check func(context.Context) (done bool, err error)) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return Poll(ctx, interval, check)
+}

@@ -2,6 +2,7 @@ package delay
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -69,4 +70,26 @@ func TestRepeat_StartsAtOnce(t *testing.T) {
 			t.Errorf("got calls at %v, want %v", got, want)
 		}
 	})
+}
+
+func TestPollFor_ReturnsTheErrorOfTheCheckOrTheTimeout(t *testing.T) {
+	failure := errors.New("failure")
+	for _, c := range []struct {
+		name           string
+		done           bool
+		checkErr, want error
+		wantElapsed    time.Duration
+	}{
+		{name: "done", done: true},
+		{name: "failed", checkErr: failure, want: failure},
+		{name: "never done", want: context.DeadlineExceeded, wantElapsed: time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			err := PollFor(t.Context(), 7*time.Second, time.Minute, func(context.Context) (bool, error) { return c.done, c.checkErr })
+			if !errors.Is(err, c.want) || time.Since(start) != c.wantElapsed {
+				t.Errorf("%s: got %v after %v, want %v after %v", c.name, err, time.Since(start), c.want, c.wantElapsed)
+			}
+		})
+	}
 }

@@ -19,12 +19,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/api/evidence"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -214,7 +214,7 @@ func containsKey(keys [][]byte, key []byte) bool {
 func (i *PeerInspector) verifyPublishedCA(ctx context.Context, chain []*x509.Certificate) error {
 	var bundles *corev1.ConfigMapList
 	// In a cluster that was just created, the controllers may not have published a bundle yet.
-	err := wait.PollUntilContextTimeout(ctx, 200*time.Millisecond, probeTimeout, true, func(ctx context.Context) (done bool, err error) {
+	err := delay.PollFor(ctx, 200*time.Millisecond, probeTimeout, func(ctx context.Context) (done bool, err error) {
 		bundles, err = i.Client.CoreV1().ConfigMaps("").List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=kube-root-ca.crt"})
 		return err == nil && len(bundles.Items) > 0, err
 	})
