@@ -30,17 +30,8 @@ type Contents struct {
 	Encryption []byte `json:"encryption,omitempty"`
 	// Recovery are the age public keys ("age1…") that can open the document.
 	Recovery []string `json:"recovery,omitempty"`
-	// SecretKeys are the cluster's own keys for encryption at rest. The first one encrypts. They need format 2.
+	// SecretKeys are the cluster's own keys for encryption at rest. The first one encrypts.
 	SecretKeys SecretKeys `json:"secretKeys,omitempty"`
-}
-
-// lowestFormat returns the oldest format that can hold c, so that earlier releases can read the document until the
-// cluster uses a feature that they lack.
-func (c Contents) lowestFormat() int {
-	if len(c.SecretKeys) > 0 || len(c.Authorities) > 0 && c.Authorities[0].UsesSitePKI() {
-		return 2
-	}
-	return 1
 }
 
 // String keeps key material out of logs.
@@ -84,7 +75,7 @@ func (c Contents) Recipients() ([]age.Recipient, error) {
 
 // Seal encrypts c for each of its CA generations and recovery keys. The ciphertext differs on every call.
 func Seal(c Contents) ([]byte, error) {
-	c.Format = c.lowestFormat()
+	c.Format = formatVersion
 	to, err := c.Recipients()
 	if err != nil {
 		return nil, err

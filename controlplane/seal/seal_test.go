@@ -26,7 +26,7 @@ func newTestContents(t *testing.T) (c Contents, secret string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Contents{Format: 1, Cluster: peer.DefaultCluster(), Authorities: []pki.Generation{g}, Encryption: []byte("keys"), Recovery: []string{public}}, secret
+	return Contents{Format: formatVersion, Cluster: peer.DefaultCluster(), Authorities: []pki.Generation{g}, Encryption: []byte("keys"), Recovery: []string{public}}, secret
 }
 
 func mustSeal(t *testing.T, c Contents) []byte {

@@ -89,11 +89,5 @@ func (g Generation) WithRenewedSiteChain(certsPEM []byte, now time.Time) (Genera
 // UnderSiteCA reports whether a site CA has certified the generation's cluster CA.
 func (g Generation) UnderSiteCA() bool { return len(g.Bundle.CA.Site) > 0 }
 
-// UsesSitePKI reports whether g has a site CA, a pending CSR or extra API names. Releases without these features drop
-// them when they rewrite a generation.
-func (g Generation) UsesSitePKI() bool {
-	return g.UnderSiteCA() || len(g.NextCAKey) > 0 || len(g.Bundle.APINames) > 0
-}
-
 // siteChainPath returns the path of the site's certificates for the cluster CA.
 func (d Dir) siteChainPath() string { return d.file("ca-site.crt") }

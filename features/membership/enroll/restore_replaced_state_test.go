@@ -72,8 +72,8 @@ func TestRestore_UnhardenedSnapshotWithRetiredCAsKeepsRecoveryKey(t *testing.T) 
 	check(err)
 	got, err := openSealedDocument(s, key)
 	check(err)
-	if got.Format != 1 || len(got.Authorities) != 1 || got.Authorities[0].ID() != next.ID() {
-		t.Errorf("got format %d and CA generation %d, want format 1 and only generation %d", got.Format, got.Authorities[0].Number, next.Number)
+	if len(got.SecretKeys) > 0 || len(got.Authorities) != 1 || got.Authorities[0].ID() != next.ID() {
+		t.Errorf("got %d secret keys and CA generation %d, want none and only generation %d", len(got.SecretKeys), got.Authorities[0].Number, next.Number)
 	}
 }
 

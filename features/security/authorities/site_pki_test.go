@@ -59,10 +59,12 @@ func changingNames(add, remove string) documentChange {
 	}
 }
 
-func (c *cluster) expectGeneration(number, format int) {
+// expectGeneration checks the newest generation, and whether it has a site CA, a pending CSR or extra API names.
+func (c *cluster) expectGeneration(number int, usesSitePKI bool) {
 	c.t.Helper()
-	if doc := c.decryptedDocument("a"); doc.Authorities[0].Number != number || doc.Format != format {
-		c.t.Fatalf("got generation %d in format %d, want %d in format %d", doc.Authorities[0].Number, doc.Format, number, format)
+	g := c.decryptedDocument("a").Authorities[0]
+	if uses := g.UnderSiteCA() || len(g.NextCAKey) > 0 || len(g.Bundle.APINames) > 0; g.Number != number || uses != usesSitePKI {
+		c.t.Fatalf("got generation %d with site PKI %t, want %d with %t", g.Number, uses, number, usesSitePKI)
 	}
 }
 
@@ -83,9 +85,9 @@ func TestSiteCA_ImportRenewAndLeave(t *testing.T) {
 	c, root := newSettledPair(t), testca.NewRoot(t)
 	var csr []byte
 	c.applyChange(requesting(&csr))
-	c.expectGeneration(1, 2)
+	c.expectGeneration(1, true)
 	c.applyChange(CARequestCancellation)
-	c.expectGeneration(1, 1)
+	c.expectGeneration(1, false)
 	c.expectRefusal(importing(root.Sign(csr, testca.Subordinate)), "no CSR is pending")
 
 	c.applyChange(requesting(&csr))
@@ -94,7 +96,7 @@ func TestSiteCA_ImportRenewAndLeave(t *testing.T) {
 	c.expectRefusal(importing(root.Sign(csr, "basicConstraints=CA:FALSE")), "not a CA")
 	c.applyChange(importing(certs))
 	c.applyChange(importing(certs))
-	c.expectGeneration(2, 2)
+	c.expectGeneration(2, true)
 
 	csr, err := c.decryptedDocument("a").Authorities[0].RenewalRequest()
 	c.noError(err)
@@ -107,7 +109,7 @@ func TestSiteCA_ImportRenewAndLeave(t *testing.T) {
 
 	c.expectRefusal(Rotation, "--self-signed")
 	c.applyChange(SelfSignedRotation)
-	c.expectGeneration(3, 1)
+	c.expectGeneration(3, false)
 }
 
 func TestSiteCA_NoAutomaticRotation(t *testing.T) {
@@ -117,14 +119,14 @@ func TestSiteCA_NoAutomaticRotation(t *testing.T) {
 	c.applyChange(importing(testca.NewRoot(t).Sign(csr, testca.Subordinate)))
 	c.now = c.now.AddDate(9, 0, 0)
 	c.reconcilePeers("a", "b")
-	c.expectGeneration(2, 2)
+	c.expectGeneration(2, true)
 }
 
 func TestAPINames_SurviveRotationJoinAndRestore(t *testing.T) {
 	c := newSettledPair(t)
 	c.applyChange(changingNames("api.example.com old.example.com 192.0.2.50 192.0.2.51", ""))
 	c.applyChange(Rotation)
-	c.expectGeneration(2, 2)
+	c.expectGeneration(2, true)
 	c.applyChange(changingNames("", "old.example.com 192.0.2.51"))
 	c.expectRefusal(changingNames("", "old.example.com"), "not an extra name")
 	c.addJoinedAndRestoredPeers()

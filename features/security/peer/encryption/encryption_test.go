@@ -145,10 +145,10 @@ func (c *cluster) expect(keys, pending int) {
 	}
 }
 
-func (c *cluster) expectFormat(want int) {
+func (c *cluster) expectSealedKeys(want bool) {
 	c.Helper()
-	if document, err := seal.OpenAsPeer(c.dir, c.stored(seal.Key)); err != nil || document.Format != want {
-		c.Fatalf("sealed document: got format %d, %v, want %d", document.Format, err, want)
+	if document, err := seal.OpenAsPeer(c.dir, c.stored(seal.Key)); err != nil || (len(document.SecretKeys) > 0) != want {
+		c.Fatalf("sealed document: got %d keys, %v, want keys: %t", len(document.SecretKeys), err, want)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestHarden_EncryptsExistingValues(t *testing.T) {
 	c := newCluster(t, false)
 	c.sync()
 	c.expect(0, 0)
-	c.expectFormat(1)
+	c.expectSealedKeys(false)
 	if got := c.manager().Status().Counts.Unencrypted; got != len(sampleKeys) {
 		t.Fatalf("before hardening: got %d unencrypted values, want all", got)
 	}
@@ -171,7 +171,7 @@ func TestHarden_EncryptsExistingValues(t *testing.T) {
 	c.hardened = false // a peer that has not restarted yet
 	c.put(c.manager().Keyring, secretKey, "plain "+secretKey)
 	c.expect(1, 0)
-	c.expectFormat(2)
+	c.expectSealedKeys(true)
 	for _, key := range sampleKeys {
 		if got := c.stored(key); bytes.Contains(got, []byte("plain")) {
 			t.Errorf("%s: got %q, want ciphertext", key, got)
