@@ -7,6 +7,8 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/features/supply/apt"
 )
 
 // LostChangesKey is the key of LostChanges in the store. Only a restore writes it.
@@ -27,8 +29,15 @@ type LostChanges struct {
 }
 
 type lostVersion struct {
-	Digest string    `json:"digest"`
-	At     time.Time `json:"at"`
+	Digest string `json:"digest"`
+	// Version is that of the package. It is empty for files that an operator wrote.
+	Version string    `json:"version,omitempty"`
+	At      time.Time `json:"at"`
+}
+
+// mayHaveFollowed reports whether the application may have had a version of its package on the way to the lost one.
+func (v lostVersion) mayHaveFollowed(version string) bool {
+	return v.Version != "" && version != "" && apt.Compare(version, v.Version) <= 0
 }
 
 // catchUp says which of the LostChanges an application has received again.
@@ -73,14 +82,22 @@ func (l *LostChanges) AddVersion(restored, latest *v1.Secret, now time.Time) {
 			return
 		}
 	}
-	l.Merge(LostChanges{Versions: map[string]lostVersion{current.Name: {Digest: digest, At: now}}})
+	lost := lostVersion{Digest: digest, Version: current.Version, At: now}
+	// An earlier restore may have lost a newer version, which then covers this one.
+	if earlier := l.Versions[current.Name]; earlier.Version != lost.Version && earlier.mayHaveFollowed(lost.Version) {
+		lost.Digest, lost.Version = earlier.Digest, earlier.Version
+	}
+	l.Merge(LostChanges{Versions: map[string]lostVersion{current.Name: lost}})
 }
 
-// noteChange reports whether the manifests with a digest may have been applied before a restore, and notes in the record
-// that it gets them. isNew is false if the record has them already.
-func (l LostChanges) noteChange(r *Record, digest string, isNew bool) (mayHaveRun bool) {
-	if lost := l.Versions[r.Name]; lost.Digest == digest && !r.CatchUp.VersionAt.Equal(lost.At) {
-		r.CatchUp.VersionAt, mayHaveRun = lost.At, true
+// noteChange reports whether the manifests with a digest and a package version may have been applied before a restore, and
+// notes in the record that it gets them. isNew is false if the record has them already.
+func (l LostChanges) noteChange(r *Record, digest, version string, isNew bool) (mayHaveRun bool) {
+	if lost := l.Versions[r.Name]; !r.CatchUp.VersionAt.Equal(lost.At) {
+		mayHaveRun = lost.Digest == digest || isNew && lost.mayHaveFollowed(version)
+		if lost.Digest == digest {
+			r.CatchUp.VersionAt = lost.At
+		}
 	}
 	if l.UnknownAt.IsZero() {
 		return mayHaveRun

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -26,6 +27,13 @@ func (c *testCluster) installWithJob(version string, wantHeld bool) {
 func (c *testCluster) restoreOnNewHost(restoreRecords func(), lost LostChanges) {
 	c.watcher, c.history.Lost = c.newWatcher("1", c.TempDir()), lost
 	c.restoreWithoutObjects(restoreRecords)
+}
+
+func (c *testCluster) shopRecord() *v1.Secret {
+	c.Helper()
+	record, err := c.kube.CoreV1().Secrets(metav1.NamespaceSystem).Get(c.Context(), secretPrefix+"shop", metav1.GetOptions{})
+	must(c.T, err)
+	return record
 }
 
 func TestRestore_NewHostHoldsVersionsUntilTheApplicationHasCaughtUp(t *testing.T) {
@@ -53,8 +61,7 @@ func TestRestore_HoldsOnlyTheKnownVersionOfALostPeer(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		restore := c.snapshot()
 		c.installWithJob("1", false)
-		latest, err := c.kube.CoreV1().Secrets(metav1.NamespaceSystem).Get(c.Context(), secretPrefix+"shop", metav1.GetOptions{})
-		must(c.T, err)
+		latest := c.shopRecord()
 		var lost LostChanges
 		if lost.AddVersion(latest, latest, time.Now()); len(lost.Versions) > 0 {
 			c.Errorf("got %v for an application that has not changed, want no lost version", lost)
@@ -64,6 +71,43 @@ func TestRestore_HoldsOnlyTheKnownVersionOfALostPeer(t *testing.T) {
 		c.installWithJob("1", true)
 		c.installWithJob("2", false)
 		c.installWithJob("1", false)
+	})
+}
+
+func TestRestore_HoldsEachVersionUpToTheKnownOne(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.installWithJob("1", false)
+		restore, old := c.snapshot(), c.shopRecord()
+		for _, version := range []string{"2", "9", "10"} {
+			c.installWithJob(version, false)
+		}
+		var lost LostChanges
+		lost.AddVersion(old, c.shopRecord(), time.Now())
+		c.restoreOnNewHost(restore, lost)
+		for _, version := range []string{"2", "9", "10"} {
+			c.installWithJob(version, true)
+			c.advanceClock(2 * catchUpTime)
+		}
+		c.installWithJob("11", false)
+		c.installWithJob("9", false)
+	})
+}
+
+func TestRestore_SecondRestoreKeepsTheNewestLostVersion(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.installWithJob("1", false)
+		restore, old := c.snapshot(), c.shopRecord()
+		c.installWithJob("2", false)
+		c.installWithJob("3", false)
+		var lost LostChanges
+		lost.AddVersion(old, c.shopRecord(), time.Now())
+		c.restoreOnNewHost(restore, lost)
+		c.installWithJob("2", true)
+		lost.AddVersion(old, c.shopRecord(), time.Now())
+		c.restoreOnNewHost(restore, lost)
+		c.installWithJob("2", true)
+		c.installWithJob("3", true)
+		c.installWithJob("4", false)
 	})
 }
 

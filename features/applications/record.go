@@ -139,8 +139,12 @@ func decompress(compressed []byte, limit int64) ([]byte, error) {
 }
 
 func (r *Record) setManifests(compressed []byte) {
-	header, _ := decompress(compressed, maxHeaderBytes) // The applier reports manifests that cannot be read.
-	r.compressedManifests, r.Version = compressed, VersionOf(header)
+	r.compressedManifests, r.Version = compressed, versionOfCompressed(compressed)
+}
+
+func versionOfCompressed(manifests []byte) string {
+	header, _ := decompress(manifests, maxHeaderBytes) // The applier reports manifests that cannot be read.
+	return VersionOf(header)
 }
 
 // Fits returns an error if the manifests are too large to be stored in a record.

@@ -191,7 +191,7 @@ func (s *directorySync) repeatedStamp(r *Record, e entry, manifests []byte) stri
 	if !isNew && strings.Contains(r.Problem, errCannotHoldPod.Error()) { // The operator has followed that error's advice.
 		return ""
 	}
-	mayHaveRun := s.history.Lost.noteChange(r, digest, isNew)
+	mayHaveRun := s.history.Lost.noteChange(r, digest, versionOfCompressed(manifests), isNew)
 	// This peer has stored these files before, and the cluster has lost that.
 	wasStored := s.ledger[r.Name] == e.fileMetadataHash
 	// The package is installed on another peer, or configured again, while a hook waits.
