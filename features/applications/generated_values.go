@@ -80,9 +80,10 @@ func (r *reconciler) loadGeneratedValues(ctx context.Context, op *operation) (er
 
 func (c *objectClient) applyWithValues(ctx context.Context, r *Record, manifest *unstructured.Unstructured, values *generatedvalues.Substitution) error {
 	o, err := values.Apply(manifest)
-	if err == nil {
-		_, err = c.apply(ctx, r, o)
+	if err != nil {
+		return err
 	}
+	_, err = c.apply(ctx, r, o)
 	return err
 }
 

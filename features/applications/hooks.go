@@ -72,17 +72,22 @@ func (r *reconciler) advanceHooks(ctx context.Context, op *operation) error {
 			return r.cleanUpHooks(ctx, op)
 		}
 		hook := hooks[len(op.Hooks)]
-		err := r.loadGeneratedValues(ctx, op)
-		if err == nil {
-			hook.Object, err = r.generated.Apply(hook.Object)
-		}
-		if err == nil {
-			err = r.startHook(ctx, op, hook)
-		}
-		if err != nil {
+		if err := r.startHookWithValues(ctx, op, hook); err != nil {
 			return fmt.Errorf("%s hook %s: %w", op.hookEvent(), refOf(hook.Object), err)
 		}
 	}
+}
+
+func (r *reconciler) startHookWithValues(ctx context.Context, op *operation, hook ChartObject) error {
+	if err := r.loadGeneratedValues(ctx, op); err != nil {
+		return err
+	}
+	o, err := r.generated.Apply(hook.Object)
+	if err != nil {
+		return err
+	}
+	hook.Object = o
+	return r.startHook(ctx, op, hook)
 }
 
 func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObject) error {

@@ -26,6 +26,9 @@ var manifestWithSuffix = regexp.MustCompile(`(?i)^(.*\.(?:ya?ml|json))[^/]+$`)
 // such as shop.yaml.bak. The backup of an earlier version has another hash.
 func wasRenamedToIgnored(dir, application, hash string) (bool, error) {
 	names, err := os.ReadDir(dir)
+	if err != nil {
+		return false, err
+	}
 	namePattern := regexp.MustCompile("(?i)" + regexp.QuoteMeta(application))
 	for _, n := range names {
 		path, stem := filepath.Join(dir, n.Name()), namePattern.FindString(n.Name())
@@ -39,7 +42,7 @@ func wasRenamedToIgnored(dir, application, hash string) (bool, error) {
 			}
 		}
 	}
-	return false, err
+	return false, nil
 }
 
 // addIgnoredFile notes a file such as db.yaml.bak if there is no db.yaml.

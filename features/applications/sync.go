@@ -71,40 +71,57 @@ func (s *directorySync) readChanges() map[string][]byte {
 		if !s.covers(name) {
 			continue
 		}
-		r, err := s.records[name], e.err
-		if err == nil && r != nil {
-			err = r.checkFormat()
-		}
-		if err == nil {
-			err = e.checkReadable()
-		}
-		if err == nil && r != nil && e.fileMetadataHash != "" && r.Holders[s.ID] == e.fileMetadataHash {
-			s.ledger[name] = e.fileMetadataHash
-			continue
-		}
-		if err == nil && r != nil {
-			err = e.checkNotRenamed(s.ledger[name])
-		}
-		var manifests []byte
-		if err == nil {
-			manifests, err = e.readManifests(func(warning string) {
-				if len(s.fileWarnings[name]) < maxWarnings {
-					s.fileWarnings[name] = append(s.fileWarnings[name], fmt.Sprintf("%.*s", maxFileWarningLength, warning))
-					s.Log.Warn("a part of a manifest is ignored", "application", name, "err", warning)
-				}
-			})
-		}
-		if err == nil && r != nil {
-			err = e.checkIgnoredFilesHaveNoPrunedObjects(r.compressedManifests, manifests)
-		}
-		if err != nil {
+		manifests, isStored, err := s.readChange(name, e)
+		switch {
+		case err != nil:
 			s.errorsByApplication[name] = err.Error()
 			s.Log.Error("cannot read an application; it stays as it was", "application", name, "err", err)
-			continue
+		case isStored:
+			s.ledger[name] = e.fileMetadataHash
+		default:
+			changes[name] = manifests
 		}
-		changes[name] = manifests
 	}
 	return changes
+}
+
+// readChange returns the compressed manifests of an entry, unless this peer has stored them already.
+func (s *directorySync) readChange(name string, e entry) (manifests []byte, isStored bool, err error) {
+	if e.err != nil {
+		return nil, false, e.err
+	}
+	r := s.records[name]
+	if r != nil {
+		if err := r.checkFormat(); err != nil {
+			return nil, false, err
+		}
+	}
+	if err := e.checkReadable(); err != nil {
+		return nil, false, err
+	}
+	if r != nil {
+		if e.fileMetadataHash != "" && r.Holders[s.ID] == e.fileMetadataHash {
+			return nil, true, nil
+		}
+		if err := e.checkNotRenamed(s.ledger[name]); err != nil {
+			return nil, false, err
+		}
+	}
+	manifests, err = e.readManifests(func(warning string) {
+		if len(s.fileWarnings[name]) < maxWarnings {
+			s.fileWarnings[name] = append(s.fileWarnings[name], fmt.Sprintf("%.*s", maxFileWarningLength, warning))
+			s.Log.Warn("a part of a manifest is ignored", "application", name, "err", warning)
+		}
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	if r != nil {
+		if err := e.checkIgnoredFilesHaveNoPrunedObjects(r.compressedManifests, manifests); err != nil {
+			return nil, false, err
+		}
+	}
+	return manifests, false, nil
 }
 
 // checkUnchanged fails if a file was written to, added or removed since the scan: what was read may be half of a change.

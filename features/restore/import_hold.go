@@ -90,9 +90,10 @@ func (c *Cluster) core(resource, namespace string) dynamic.ResourceInterface {
 
 func mergePatch(ctx context.Context, client dynamic.ResourceInterface, name, key string, value map[string]any, subresource ...string) error {
 	patch, err := json.Marshal(map[string]any{key: value})
-	if err == nil {
-		_, err = client.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: "controld-import"}, subresource...)
+	if err != nil {
+		return err
 	}
+	_, err = client.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: "controld-import"}, subresource...)
 	return err
 }
 

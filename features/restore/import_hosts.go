@@ -27,8 +27,11 @@ func (p *importPlanner) readNodes(ctx context.Context) error {
 	}
 	for _, pod := range p.old.ofKind(kindPod) { // Some CNI plugins ignore the ranges of the Nodes.
 		address, err := netip.ParseAddr(text(pod, "status", "podIP"))
+		if err != nil { // The pod has no address.
+			continue
+		}
 		isKnown := func(r netip.Prefix) bool { return r.Contains(address) }
-		if err == nil && field(pod, "spec", "hostNetwork") != true && !slices.ContainsFunc(p.oldPodRanges, isKnown) {
+		if field(pod, "spec", "hostNetwork") != true && !slices.ContainsFunc(p.oldPodRanges, isKnown) {
 			p.oldPodRanges = append(p.oldPodRanges, netip.PrefixFrom(address, address.BitLen()))
 		}
 	}

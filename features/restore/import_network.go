@@ -271,8 +271,10 @@ func (p *importPlanner) convertService(s *Step) (pools []*object) {
 	var kept []string
 	for _, ingress := range items(s.saved, "status", "loadBalancer", "ingress") {
 		address, err := netip.ParseAddr(fmt.Sprint(ingress["ip"]))
+		if err != nil {
+			continue
+		}
 		switch i := slices.IndexFunc(p.plan.AddressPools, func(a AddressPool) bool { return a.contains(address) }); {
-		case err != nil:
 		case slices.ContainsFunc(p.poolRanges, func(r pool.Range) bool { return r.Contains(address) }):
 			kept = append(kept, address.String())
 		case i >= 0:

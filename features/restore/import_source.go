@@ -175,11 +175,14 @@ func (c *Cluster) readForImport(ctx context.Context, target *Cluster, options Im
 				return nil
 			}
 			encoded, err := o.MarshalJSON()
+			if err != nil {
+				return err
+			}
 			if size += len(encoded); size > maxStoredBytes {
 				return tooLarge
 			}
 			old.in(o.GetNamespace()).objects[refOf(o)] = &object{Object: o.Object} // A pointer into the page would keep all of it in memory.
-			return err
+			return nil
 		})
 		switch {
 		case size > maxStoredBytes:

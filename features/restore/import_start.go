@@ -169,13 +169,16 @@ func (c *Cluster) addToStart(ctx context.Context, plan *StartPlan, namespace *ob
 		s.restoredQuotas = quotas
 	}
 	copied, err := c.readRecords(ctx, namespace, recordCopied)
+	if err != nil {
+		return err
+	}
 	for _, o := range slices.AppendSeq(slices.Collect(maps.Values(held)), maps.Values(copied)) {
 		if len(o.GetOwnerReferences()) > 0 {
 			plan.dependents[keyOf(o)] = o
 		}
 	}
 	plan.Namespaces, plan.held = append(plan.Namespaces, &Plan{Namespace: name, Steps: steps}), append(plan.held, namespace)
-	return err
+	return nil
 }
 
 // keepConflictingObjects warns of each held object whose name another object has taken since the import.
@@ -325,12 +328,15 @@ func (c *Cluster) addOwners(ctx context.Context, saved *object) error {
 		return err
 	}
 	missing, err := c.currentOwners(ctx, saved)
+	if err != nil {
+		return err
+	}
 	missing = slices.DeleteFunc(missing, func(owner metav1.OwnerReference) bool {
 		return owner.Controller != nil && *owner.Controller && metav1.GetControllerOfNoCopy(live) != nil ||
 			slices.ContainsFunc(live.GetOwnerReferences(), func(has metav1.OwnerReference) bool { return has.UID == owner.UID })
 	})
-	if err != nil || len(missing) == 0 {
-		return err
+	if len(missing) == 0 {
+		return nil
 	}
 	client, err := c.resource(live.GroupVersionKind(), live.GetNamespace())
 	if err != nil {

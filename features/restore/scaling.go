@@ -135,8 +135,11 @@ func (c *Cluster) confirmNotScaledUp(ctx context.Context, planned *object) error
 		return err
 	}
 	live, err := client.Get(ctx, planned.GetName(), metav1.GetOptions{})
-	if err == nil && replicas(live) > replicas(planned) {
+	if err != nil {
+		return err
+	}
+	if replicas(live) > replicas(planned) {
 		return fmt.Errorf("%s: %w", refOf(planned), errChangedMeanwhile)
 	}
-	return err
+	return nil
 }

@@ -68,9 +68,10 @@ func isEncrypted(kv *mvccpb.KeyValue) bool { return bytes.HasPrefix(kv.Value, []
 
 func (c *storageCodec) decode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, into runtime.Object) error {
 	data, err := c.decrypt(ctx, resource, kv)
-	if err == nil {
-		_, _, err = scheme.Codecs.UniversalDeserializer().Decode(data, nil, into)
+	if err != nil {
+		return err
 	}
+	_, _, err = scheme.Codecs.UniversalDeserializer().Decode(data, nil, into)
 	return err
 }
 
@@ -101,11 +102,14 @@ func (c *storageCodec) get(ctx context.Context, s *store.Store, resource schema.
 // putObject stores the object that was decoded from kv in its place, encrypted if kv was.
 func (c *storageCodec) putObject(ctx context.Context, s *store.Store, resource schema.GroupResource, kv *mvccpb.KeyValue, object runtime.Object) error {
 	data, err := marshalObject(object)
-	if err == nil && isEncrypted(kv) {
-		data, err = c.transformers.TransformerForResource(resource).TransformToStorage(ctx, data, value.DefaultContext(kv.Key))
-	}
 	if err != nil {
 		return err
+	}
+	if isEncrypted(kv) {
+		data, err = c.transformers.TransformerForResource(resource).TransformToStorage(ctx, data, value.DefaultContext(kv.Key))
+		if err != nil {
+			return err
+		}
 	}
 	return put(s, kv.Key, data)
 }

@@ -59,10 +59,11 @@ func KeepGeneratedValues(ctx context.Context, restored, replaced *store.Store, k
 			}
 			name += ", with its namespace"
 		}
-		if err = keys.put(ctx, restored, kv, plain); err == nil {
-			kept = append(kept, name)
+		if err := keys.put(ctx, restored, kv, plain); err != nil {
+			return err
 		}
-		return err
+		kept = append(kept, name)
+		return nil
 	}
 	err = errors.Join(forEachKey(replaced, "/registry/secrets/", keep), forEachKey(replaced, "/registry/configmaps/", keep))
 	return kept, rolledBack, err

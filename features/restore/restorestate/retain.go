@@ -50,13 +50,15 @@ func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encrypt
 			return nil
 		}
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
-		err := c.putObject(ctx, restored, volumeResource, kv, pv)
-		if err == nil && latest.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
+		if err := c.putObject(ctx, restored, volumeResource, kv, pv); err != nil {
+			return err
+		}
+		if latest.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
 			alreadyRetained = append(alreadyRetained, pv.Name)
-		} else if err == nil {
+		} else {
 			retained = append(retained, pv.Name)
 		}
-		return err
+		return nil
 	})
 	return retained, alreadyRetained, err
 }

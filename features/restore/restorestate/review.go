@@ -35,10 +35,13 @@ func FindObjectsToReview(ctx context.Context, restored, replaced *store.Store, e
 	findTerminating := func(prefix string, resource schema.GroupResource) error {
 		return forEachKey(restored, prefix, func(kv *mvccpb.KeyValue) error {
 			object, err := c.metadata(ctx, resource, kv)
-			if err == nil && object.DeletionTimestamp != nil {
+			if err != nil {
+				return err
+			}
+			if object.DeletionTimestamp != nil {
 				review.Terminating = append(review.Terminating, resource.Resource+"/"+object.Name)
 			}
-			return err
+			return nil
 		})
 	}
 	err = errors.Join(findTerminating(namespacePrefix, namespaceResource), findTerminating(crdPrefix, crdResource))
@@ -63,11 +66,13 @@ func FindObjectsToReview(ctx context.Context, restored, replaced *store.Store, e
 		}),
 		forEachKey(restored, claimPrefix, func(kv *mvccpb.KeyValue) error {
 			claim := &corev1.PersistentVolumeClaim{}
-			err := c.decode(ctx, claimResource, kv, claim)
-			if err == nil && claim.Status.Phase == corev1.ClaimBound && !hasKey(replaced, volumePrefix+claim.Spec.VolumeName) {
+			if err := c.decode(ctx, claimResource, kv, claim); err != nil {
+				return err
+			}
+			if claim.Status.Phase == corev1.ClaimBound && !hasKey(replaced, volumePrefix+claim.Spec.VolumeName) {
 				review.ClaimsWithoutVolume = append(review.ClaimsWithoutVolume, claim.Namespace+"/"+claim.Name)
 			}
-			return err
+			return nil
 		}))
 	return review, err
 }

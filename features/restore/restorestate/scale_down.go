@@ -22,9 +22,12 @@ import (
 func (c *storageCodec) mayBeScaledAway(ctx context.Context, s *store.Store, claim *corev1.PersistentVolumeClaim) (scaledAway bool) {
 	err := forEachKey(s, "/registry/statefulsets/"+claim.Namespace+"/", func(kv *mvccpb.KeyValue) error {
 		set := &appsv1.StatefulSet{}
-		err := c.decode(ctx, appsv1.Resource("statefulsets"), kv, set)
-		if policy := set.Spec.PersistentVolumeClaimRetentionPolicy; err != nil || policy == nil || policy.WhenScaled != appsv1.DeletePersistentVolumeClaimRetentionPolicyType {
+		if err := c.decode(ctx, appsv1.Resource("statefulsets"), kv, set); err != nil {
 			return err
+		}
+		policy := set.Spec.PersistentVolumeClaimRetentionPolicy
+		if policy == nil || policy.WhenScaled != appsv1.DeletePersistentVolumeClaimRetentionPolicyType {
+			return nil
 		}
 		for _, template := range set.Spec.VolumeClaimTemplates {
 			ordinal, matches := strings.CutPrefix(claim.Name, template.Name+"-"+set.Name+"-")
@@ -32,9 +35,12 @@ func (c *storageCodec) mayBeScaledAway(ctx context.Context, s *store.Store, clai
 				continue
 			}
 			fewest, err := c.fewestReplicas(ctx, s, set)
+			if err != nil {
+				return err
+			}
 			set.Spec.Replicas = &fewest
 			scaledAway = scaledAway || !wantsPod(set, set.Name+"-"+ordinal)
-			return err
+			return nil
 		}
 		return nil
 	})
@@ -55,13 +61,16 @@ func (c *storageCodec) fewestReplicas(ctx context.Context, s *store.Store, set *
 			return err
 		}
 		object, _, err := scheme.Codecs.UniversalDeserializer().Decode(data, nil, nil)
+		if err != nil {
+			return err
+		}
 		switch hpa := object.(type) {
 		case *autoscalingv1.HorizontalPodAutoscaler:
 			limit(hpa.Spec.ScaleTargetRef.Kind, hpa.Spec.ScaleTargetRef.Name, hpa.Spec.MinReplicas)
 		case *autoscalingv2.HorizontalPodAutoscaler:
 			limit(hpa.Spec.ScaleTargetRef.Kind, hpa.Spec.ScaleTargetRef.Name, hpa.Spec.MinReplicas)
 		}
-		return err
+		return nil
 	})
 	return fewest, err
 }

@@ -25,13 +25,17 @@ func ApplicationManifests(ctx context.Context, s *store.Store, keys Keyring) (ma
 	var list recordList
 	read := func(kv *mvccpb.KeyValue) error {
 		secret, err := keys.readRecord(ctx, kv)
-		if err == nil {
-			list.secrets = append(list.secrets, *secret)
+		if err != nil {
+			return err
 		}
-		return err
+		list.secrets = append(list.secrets, *secret)
+		return nil
 	}
 	errs := []error{forEachKey(s, systemSecretPrefix+recordNamePrefix, read), forEachKey(s, applicationPrefix, read)}
 	records, err := applications.ListFrom(ctx, list)
+	if err != nil {
+		return nil, errors.Join(append(errs, err)...)
+	}
 	manifests := map[string][]byte{}
 	for name, record := range records {
 		if text, err := record.Manifests(); err != nil {
@@ -40,5 +44,5 @@ func ApplicationManifests(ctx context.Context, s *store.Store, keys Keyring) (ma
 			manifests[name] = text
 		}
 	}
-	return manifests, errors.Join(append(errs, err)...)
+	return manifests, errors.Join(errs...)
 }
