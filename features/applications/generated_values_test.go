@@ -93,3 +93,17 @@ func TestGeneratedValues_RemovalKeepsSecretThatAnEarlierReleaseApplied(t *testin
 		c.wantState("shop", "", "")
 	})
 }
+
+func TestGeneratedValues_HookWithoutAPlaceForItsValueFails(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		hook := &Hook{Events: []string{"pre-install", "pre-upgrade"}}
+		c.writeChart("shop.yaml", "1", passwordChart("1", hook))
+		c.syncDirectory()
+		chart := passwordChart("2", hook)
+		chart.Objects[2] = nonHookObject(ForUpgrade, "{apiVersion: v1, kind: Secret, metadata: {name: db}, data: [], stringData: []}")
+		chart.Objects[2].Hook = hook
+		c.writeChart("shop.yaml", "2", chart)
+		c.syncDirectory()
+		c.wantState("shop", Failing, "pre-upgrade hook Secret db: cannot keep")
+	})
+}
