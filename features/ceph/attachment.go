@@ -1,7 +1,6 @@
 package ceph
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -32,7 +31,10 @@ func (a Attachment) check() error {
 	if !nodeNamePattern.MatchString(a.Node) {
 		return fmt.Errorf("invalid node name %q: it must be a DNS name in lower case", a.Node)
 	}
-	return cmp.Or(checkName("volume", a.Volume), checkName("attachment", a.ID))
+	if err := checkName("volume", a.Volume); err != nil {
+		return err
+	}
+	return checkName("attachment", a.ID)
 }
 
 // String returns VOLUME.ID.NODE. Only the node's name can contain dots.

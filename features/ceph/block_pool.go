@@ -47,9 +47,13 @@ func (p BlockPool) images(ctx context.Context, volume string) (images []string, 
 		return nil, err
 	}
 	namespaces, err := query[[]namespace](ctx, p.Client, "rbd", "namespace", "ls", "--pool="+p.Name)
-	if slices.Contains(namespaces, namespace{volume}) {
-		images, err = query[[]string](ctx, p.Client, "rbd", "ls", "--pool="+p.Name, "--namespace="+volume)
+	if err != nil {
+		return nil, fmt.Errorf("look for the volume %s in the pool %s: %w", volume, p.Name, err)
 	}
+	if !slices.Contains(namespaces, namespace{volume}) {
+		return nil, nil
+	}
+	images, err = query[[]string](ctx, p.Client, "rbd", "ls", "--pool="+p.Name, "--namespace="+volume)
 	if err != nil {
 		return nil, fmt.Errorf("look for the volume %s in the pool %s: %w", volume, p.Name, err)
 	}
@@ -79,17 +83,22 @@ func (p BlockPool) Create(ctx context.Context, volume string, size int64, from *
 	return p.Expand(ctx, volume, size)
 }
 
-func (p BlockPool) createImage(ctx context.Context, volume string, size int64, from *Snapshot) (err error) {
+func (p BlockPool) createImage(ctx context.Context, volume string, size int64, from *Snapshot) error {
 	partial := p.path(volume, partialPrefix+rand.Text())
-	if from != nil {
-		err = p.copySnapshot(ctx, *from, volume, partial)
-	} else if err = p.createNamespace(ctx, volume); err == nil {
-		err = p.Client.rbd(ctx, "create", inMiB(size), imageFeatures, partial)
-	}
-	if err != nil {
+	if err := p.createPartialImage(ctx, volume, partial, size, from); err != nil {
 		return err
 	}
 	return p.Client.rbd(ctx, "rename", partial, p.path(volume, dataImage))
+}
+
+func (p BlockPool) createPartialImage(ctx context.Context, volume, partial string, size int64, from *Snapshot) error {
+	if from != nil {
+		return p.copySnapshot(ctx, *from, volume, partial)
+	}
+	if err := p.createNamespace(ctx, volume); err != nil {
+		return err
+	}
+	return p.Client.rbd(ctx, "create", inMiB(size), imageFeatures, partial)
 }
 
 func (p BlockPool) createNamespace(ctx context.Context, volume string) error {

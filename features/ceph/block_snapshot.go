@@ -1,7 +1,6 @@
 package ceph
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -29,9 +28,12 @@ func (p BlockPool) listSnapshots(ctx context.Context, image string) ([]imageSnap
 // volumeSnapshots returns the path of the image that holds the snapshots of a volume, or "", and those snapshots.
 func (p BlockPool) volumeSnapshots(ctx context.Context, volume string) (image string, _ []imageSnapshot, _ error) {
 	images, err := p.images(ctx, volume)
+	if err != nil {
+		return "", nil, err
+	}
 	i := slices.IndexFunc(images, func(image string) bool { return image == dataImage || image == deletedImage })
 	if i < 0 {
-		return "", nil, err
+		return "", nil, nil
 	}
 	image = p.path(volume, images[i])
 	snapshots, err := p.listSnapshots(ctx, image)
@@ -47,20 +49,26 @@ func (p BlockPool) findSnapshot(ctx context.Context, s Snapshot) (image string, 
 		return "", 0, err
 	}
 	image, snapshots, err := p.volumeSnapshots(ctx, s.Volume)
+	if err != nil {
+		return "", 0, err
+	}
 	for _, found := range snapshots {
 		if found.Name == s.Name {
 			id = found.ID
 		}
 	}
-	return image, id, err
+	return image, id, nil
 }
 
 // copySnapshot fills an image in a volume's namespace. rbd does not protect the snapshot meanwhile, and would copy zeros
 // after its deletion.
 func (p BlockPool) copySnapshot(ctx context.Context, s Snapshot, volume, target string) error {
 	image, id, err := p.findSnapshot(ctx, s)
-	if err != nil || id == 0 {
-		return cmp.Or(err, snapshotNotFound(s))
+	if err != nil {
+		return err
+	}
+	if id == 0 {
+		return snapshotNotFound(s)
 	}
 	if err := p.createNamespace(ctx, volume); err != nil {
 		return err
@@ -68,8 +76,12 @@ func (p BlockPool) copySnapshot(ctx context.Context, s Snapshot, volume, target 
 	if err := p.Client.rbd(ctx, "cp", "--no-progress", imageFeatures, image+"@"+s.Name, target); err != nil {
 		return err
 	}
-	if _, idNow, err := p.findSnapshot(ctx, s); err != nil || idNow != id {
-		return cmp.Or(err, snapshotNotFound(s))
+	_, idNow, err := p.findSnapshot(ctx, s)
+	if err != nil {
+		return err
+	}
+	if idNow != id {
+		return snapshotNotFound(s)
 	}
 	return nil
 }
@@ -98,16 +110,18 @@ func (p BlockPool) CreateSnapshot(ctx context.Context, s Snapshot) error {
 // DeleteSnapshot implements Volumes.
 func (p BlockPool) DeleteSnapshot(ctx context.Context, s Snapshot) error {
 	image, id, err := p.findSnapshot(ctx, s)
+	if err != nil {
+		return fmt.Errorf("delete the snapshot %s: %w", s, err)
+	}
 	if id != 0 {
 		if err := cephapi.CheckDeletion(ctx); err != nil {
 			return err
 		}
-		err = p.rbdWithLock(ctx, s.Volume, image, "snap", "rm", "--no-progress", image+"@"+s.Name)
+		if err := p.rbdWithLock(ctx, s.Volume, image, "snap", "rm", "--no-progress", image+"@"+s.Name); err != nil {
+			return fmt.Errorf("delete the snapshot %s: %w", s, err)
+		}
 	}
-	if err == nil {
-		err = p.removeDeletedImage(ctx, s.Volume)
-	}
-	if err != nil {
+	if err := p.removeDeletedImage(ctx, s.Volume); err != nil {
 		return fmt.Errorf("delete the snapshot %s: %w", s, err)
 	}
 	return nil

@@ -123,10 +123,13 @@ func (c Client) Evicted(ctx context.Context) (evicted []Attachment, _ error) {
 	// Release adds a short entry, perhaps after the records were read.
 	listed := slices.DeleteFunc(records, func(r clientRecord) bool { return !lastsFor(ends[r.address], sessionExpiry) })
 	active, err := c.withoutRevoked(ctx, listed)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range active {
 		evicted = append(evicted, r.Attachment)
 	}
-	return evicted, err
+	return evicted, nil
 }
 
 // lastsFor reports whether an entry on the blocklist ends after the given time from now. A missing entry has the end "".
@@ -149,7 +152,7 @@ func (c Client) block(ctx context.Context, volume string, attachments []Attachme
 // It returns the earliest end of a recorded client's entry, or the zero time. The caller must call it again then.
 func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {
 	records, err := c.records(ctx, "")
-	if len(records) == 0 {
+	if err != nil || len(records) == 0 {
 		return next, err
 	}
 	ends, err := c.blocklist(ctx)
@@ -195,11 +198,14 @@ func (c Client) blockExcept(ctx context.Context, volume string, attachments []At
 		return nil, nil
 	}
 	records, err := c.records(ctx, volume)
+	if err != nil {
+		return nil, err
+	}
 	records = slices.DeleteFunc(records, func(r clientRecord) bool {
 		return !slices.Contains(attachments, r.Attachment) || !isClientAddress(r.address) || slices.Contains(listed, r.address)
 	})
-	if err != nil || len(records) == 0 {
-		return nil, err
+	if len(records) == 0 {
+		return nil, nil
 	}
 	for _, r := range records {
 		if err := c.blockFor(ctx, r, blocklistDuration); err != nil {

@@ -1,7 +1,6 @@
 package ceph
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -42,23 +41,31 @@ func AnyAttachment(Attachment) bool { return true }
 
 // GrantCapture implements Volumes. The node gets a writable clone in a namespace of its own, so that it can replay a journal.
 func (p BlockPool) GrantCapture(ctx context.Context, volume string, a Attachment) (Access, error) {
-	if err := cmp.Or(a.check(), checkLocation(p.Name, volume)); err != nil {
+	if err := a.check(); err != nil {
 		return Access{}, err
 	}
-	partial, clone := p.path(a.Volume, partialPrefix+rand.Text()), p.path(a.Volume, dataImage)
-	err := p.createNamespace(ctx, a.Volume)
-	if err == nil { // Format 2 needs no protected snapshot.
-		err = p.Client.rbd(ctx, "--rbd-default-clone-format=2", "clone", imageFeatures, p.path(volume, dataImage)+"@"+a.Volume, partial)
+	if err := checkLocation(p.Name, volume); err != nil {
+		return Access{}, err
 	}
-	if err == nil {
-		err = p.Client.rbd(ctx, "rename", partial, clone)
-	}
-	if err != nil {
+	if err := p.cloneCapture(ctx, volume, a.Volume); err != nil {
 		return Access{}, fmt.Errorf("clone the snapshot of the volume %s: %w", volume, err)
 	}
 	user, err := p.Client.createUser(ctx, a, blockMonitorCaps, "osd",
 		fmt.Sprintf("profile rbd pool=%[1]q namespace=%[2]q, profile rbd-read-only pool=%[1]q namespace=%[3]q", p.Name, a.Volume, volume))
-	return Access{Client: user, Path: clone}, err
+	return Access{Client: user, Path: p.path(a.Volume, dataImage)}, err
+}
+
+// cloneCapture clones a volume's capture into the namespace that has the capture's name.
+func (p BlockPool) cloneCapture(ctx context.Context, volume, capture string) error {
+	if err := p.createNamespace(ctx, capture); err != nil {
+		return err
+	}
+	snapshot, partial := p.path(volume, dataImage)+"@"+capture, p.path(capture, partialPrefix+rand.Text())
+	// Format 2 needs no protected snapshot.
+	if err := p.Client.rbd(ctx, "--rbd-default-clone-format=2", "clone", imageFeatures, snapshot, partial); err != nil {
+		return err
+	}
+	return p.Client.rbd(ctx, "rename", partial, p.path(capture, dataImage))
 }
 
 // DeleteCapture implements Volumes.

@@ -1,7 +1,6 @@
 package ceph
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -172,7 +171,10 @@ func (f FileSystem) Delete(ctx context.Context, volume string) error {
 
 // CreateSnapshot implements Volumes.
 func (f FileSystem) CreateSnapshot(ctx context.Context, s Snapshot) error {
-	if err := cmp.Or(checkLocation(f.Name, s.Volume), s.check()); err != nil {
+	if err := checkLocation(f.Name, s.Volume); err != nil {
+		return err
+	}
+	if err := s.check(); err != nil {
 		return err
 	}
 	err := except(syscall.EEXIST, f.Client.ceph(ctx, f.command("subvolume snapshot create", s.Volume, s.Name)...))
@@ -189,7 +191,10 @@ func (f FileSystem) CreateSnapshot(ctx context.Context, s Snapshot) error {
 
 // DeleteSnapshot implements Volumes.
 func (f FileSystem) DeleteSnapshot(ctx context.Context, s Snapshot) error {
-	if err := cmp.Or(checkLocation(f.Name, s.Volume), s.check()); err != nil {
+	if err := checkLocation(f.Name, s.Volume); err != nil {
+		return err
+	}
+	if err := s.check(); err != nil {
 		return err
 	}
 	// The manager finishes a command even after the caller has given up. Listing first keeps an outage from queuing the removal.
@@ -230,7 +235,10 @@ func (f FileSystem) Grant(ctx context.Context, a Attachment) (Access, error) {
 // GrantAt is like Grant, but needs only the monitors, unless the volume is being migrated. After a host has failed, the manager
 // takes longer to return.
 func (f FileSystem) GrantAt(ctx context.Context, a Attachment, at Location) (Access, error) {
-	if err := cmp.Or(a.check(), checkLocation(f.Name, a.Volume)); err != nil {
+	if err := a.check(); err != nil {
+		return Access{}, err
+	}
+	if err := checkLocation(f.Name, a.Volume); err != nil {
 		return Access{}, err
 	}
 	user, err := f.Client.createUser(ctx, a, "allow r fsname="+f.Name, "mds", fmt.Sprintf("allow rw fsname=%s path=%q", f.Name, at.Path),

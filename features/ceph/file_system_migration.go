@@ -64,10 +64,13 @@ func (f FileSystem) migrations(ctx context.Context, volume string) (all []migrat
 // MigratingVolumes returns the volumes that need FinishMigrations.
 func (f FileSystem) MigratingVolumes(ctx context.Context) (volumes []string, _ error) {
 	all, err := f.migrations(ctx, "")
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range all {
 		volumes = append(volumes, m.volume)
 	}
-	return volumes, err
+	return volumes, nil
 }
 
 // Migrate moves a volume's files to a new RADOS namespace. The caller must then call FinishMigrations, also after an error.

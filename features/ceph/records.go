@@ -82,10 +82,10 @@ func readRecords[T any](ctx context.Context, c Client, prefix, start string) (re
 
 func writeRecord[T any](ctx context.Context, c Client, key string, record T) error {
 	value, err := json.Marshal(record)
-	if err == nil {
-		err = c.ceph(ctx, "config-key", "set", key, string(value))
-	}
 	if err != nil {
+		return fmt.Errorf("write %s in Ceph: %w", key, err)
+	}
+	if err := c.ceph(ctx, "config-key", "set", key, string(value)); err != nil {
 		return fmt.Errorf("write %s in Ceph: %w", key, err)
 	}
 	return nil
@@ -94,22 +94,28 @@ func writeRecord[T any](ctx context.Context, c Client, key string, record T) err
 // VolumeRecords returns the records of the volumes whose names begin with start.
 func (c Client) VolumeRecords(ctx context.Context, start string) (map[string]VolumeRecord, error) {
 	records, keys, err := readRecords[VolumeRecord](ctx, c, volumePrefix, start)
+	if err != nil {
+		return nil, err
+	}
 	for name, record := range records {
 		_, record.Used = keys[volumePrefix+name+usedSuffix]
 		record.Restored = keys[volumePrefix+name+usedSuffix] == strconv.Quote(usedByRestore)
 		records[name] = record
 	}
-	return records, err
+	return records, nil
 }
 
 // VolumeRecord returns a volume's record, or ErrNotFound.
 func (c Client) VolumeRecord(ctx context.Context, volume string) (VolumeRecord, error) {
 	records, err := c.VolumeRecords(ctx, volume)
-	record, found := records[volume]
-	if err == nil && !found {
-		err = volumeError(volume, ErrNotFound)
+	if err != nil {
+		return VolumeRecord{}, err
 	}
-	return record, err
+	record, found := records[volume]
+	if !found {
+		return VolumeRecord{}, volumeError(volume, ErrNotFound)
+	}
+	return record, nil
 }
 
 // WriteVolumeRecord writes everything but Used and Restored.

@@ -24,17 +24,14 @@ func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) 
 		return err
 	}
 	records, err := c.records(ctx, "")
+	if err != nil {
+		return err
+	}
 	for _, r := range records {
 		if r.Attachment != a {
 			continue
 		}
-		if isClientAddress(r.address) {
-			err = c.ceph(ctx, "config-key", "set", releasedPrefix+r.address, time.Now().UTC().Format(time.RFC3339))
-		}
-		if err == nil {
-			err = c.ceph(ctx, "config-key", "rm", a.recordPrefix()+r.address)
-		}
-		if err != nil {
+		if err := c.releaseRecord(ctx, r); err != nil {
 			return fmt.Errorf("remove the record of a client of %s: %w", r.Node, err)
 		}
 		// The record goes first, because a recorded client with a short entry would keep its volume from the next node.
@@ -42,10 +39,17 @@ func (c Client) Release(ctx context.Context, a Attachment, sessionsClosed bool) 
 			return err
 		}
 	}
-	if err != nil {
-		return err
-	}
 	return c.deleteUser(ctx, a.user()) // This is last, because Attachments lists the users.
+}
+
+// releaseRecord replaces a client's record with the time of its release.
+func (c Client) releaseRecord(ctx context.Context, r clientRecord) error {
+	if isClientAddress(r.address) {
+		if err := c.ceph(ctx, "config-key", "set", releasedPrefix+r.address, time.Now().UTC().Format(time.RFC3339)); err != nil {
+			return err
+		}
+	}
+	return c.ceph(ctx, "config-key", "rm", r.recordPrefix()+r.address)
 }
 
 // FinishReleases ends the lasting entries of released clients on the blocklist. An interrupted release leaves one, and so does

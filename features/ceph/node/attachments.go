@@ -62,6 +62,9 @@ func (s *attachments) path(id string) string { return filepath.Join(s.dir, id+".
 
 func (s *attachments) list() (all []attachment, _ error) {
 	paths, err := filepath.Glob(s.path("*"))
+	if err != nil {
+		return nil, err
+	}
 	for _, path := range paths {
 		var a attachment
 		data, err := os.ReadFile(path)
@@ -73,24 +76,27 @@ func (s *attachments) list() (all []attachment, _ error) {
 		}
 		all = append(all, a)
 	}
-	return all, err
+	return all, nil
 }
 
 // at returns the attachment with a target, or nil.
 func (s *attachments) at(target string) (*attachment, error) {
 	all, err := s.list()
+	if err != nil {
+		return nil, err
+	}
 	if i := slices.IndexFunc(all, func(a attachment) bool { return a.Target == target }); i >= 0 {
 		return &all[i], nil
 	}
-	return nil, err
+	return nil, nil
 }
 
 func (s *attachments) save(a *attachment) error {
 	data, err := json.Marshal(a)
-	if err == nil {
-		err = os.MkdirAll(s.dir, 0o700)
-	}
 	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return err
 	}
 	return atomicfile.Write(s.path(a.ID), bytes.NewReader(data), 0o600)
@@ -144,6 +150,9 @@ func (s *attachments) releaseUnused(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
 	all, err := hostapi.Call(ctx, s.api, cephapi.AttachmentsRoute, hostapi.None{})
+	if err != nil {
+		return err
+	}
 	for _, a := range all {
 		if _, err := os.Stat(s.path(a.ID)); !errors.Is(err, fs.ErrNotExist) {
 			continue

@@ -79,11 +79,13 @@ func (d backupDriver) closeTarget(ctx context.Context, target string) error {
 	ctx, cancel := context.WithTimeout(ctx, disconnectTimeout)
 	defer cancel()
 	a, err := d.at(target)
-	if a != nil {
-		err = d.disconnect(ctx, a)
-	}
 	if err != nil {
 		return err
+	}
+	if a != nil {
+		if err := d.disconnect(ctx, a); err != nil {
+			return err
+		}
 	}
 	_ = os.Remove(target) // An empty directory does no harm.
 	return nil
@@ -106,11 +108,13 @@ type jobVolume struct {
 // open attaches what the leader has prepared for a volume of the job.
 func (d backupDriver) open(ctx context.Context, handle string, options ...string) (v jobVolume, err error) {
 	pool, volume, err := cephapi.ParseHandle(handle)
-	if err == nil && pool == cephapi.Replicated {
-		err = checkRBDSupport(ctx)
-	}
 	if err != nil {
 		return v, err
+	}
+	if pool == cephapi.Replicated {
+		if err := checkRBDSupport(ctx); err != nil {
+			return v, err
+		}
 	}
 	target := filepath.Join(d.jobDir(), pool+"_"+filepath.Base(volume))
 	unlock, err := d.lock(ctx, target)
@@ -162,9 +166,12 @@ func (a *attachment) describe(ctx context.Context, rawBlock bool) (sitebackup.Vi
 // flush writes the kernel's cache of a volume to Ceph.
 func (a *attachment) flush(ctx context.Context) error {
 	mounted, err := mounts.Is(a.Target)
+	if err != nil {
+		return err
+	}
 	if mounted {
 		_, err = syncTool.Run(ctx, "--file-system", a.Target)
-	} else if err == nil && a.mapping() != "" {
+	} else if a.mapping() != "" {
 		_, err = syncTool.Run(ctx, a.device())
 	}
 	return err

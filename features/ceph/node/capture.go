@@ -48,13 +48,14 @@ func (d backupDriver) Capture(ctx context.Context, request sitebackup.CaptureReq
 	}
 	for _, volume := range request.Volumes {
 		v, err := d.open(ctx, volume.Handle, "ro")
-		if err == nil {
-			if opened = append(opened, v); v.Pool == cephapi.Shared {
-				err = v.mountSnapshot(ctx)
-			}
-		}
 		if err != nil {
 			return sitebackup.Capture{}, errors.Join(err, c.Release(ctx))
+		}
+		opened = append(opened, v)
+		if v.Pool == cephapi.Shared {
+			if err := v.mountSnapshot(ctx); err != nil {
+				return sitebackup.Capture{}, errors.Join(err, c.Release(ctx))
+			}
 		}
 		v.view.Method = sitebackup.MethodSnapshot
 		c.Views = append(c.Views, v.view)
@@ -156,21 +157,27 @@ func (d backupDriver) takeSnapshots(ctx context.Context, request sitebackup.Capt
 // flushPodVolumes makes the snapshots include what a pre hook has written without fsync.
 func (d backupDriver) flushPodVolumes(ctx context.Context, volumes []sitebackup.CaptureVolume) error {
 	attachments, err := d.podAttachments(volumes)
+	if err != nil {
+		return err
+	}
 	for _, a := range attachments {
 		if err := a.flush(ctx); err != nil {
 			return fmt.Errorf("flush the volume %s: %w", a.Volume, err)
 		}
 	}
-	return err
+	return nil
 }
 
 // podAttachments returns the attachments through which this node's pods use the volumes.
 func (d backupDriver) podAttachments(volumes []sitebackup.CaptureVolume) ([]attachment, error) {
 	all, err := d.list()
+	if err != nil {
+		return nil, err
+	}
 	return slices.DeleteFunc(all, func(a attachment) bool {
 		isWanted := func(v sitebackup.CaptureVolume) bool { return v.Handle == a.Pool+"/"+a.Volume }
 		return !a.Ready || a.Closing || !slices.ContainsFunc(volumes, isWanted)
-	}), err
+	}), nil
 }
 
 // mountSnapshot covers a shared volume's current files with those of the attachment's snapshot.

@@ -51,14 +51,7 @@ func (d *driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRe
 
 // withTarget calls f with the attachment at a staging path, or nil. Its errors say that something may be left to undo.
 func (d *driver) withTarget(ctx context.Context, target string, f func(*attachment) error) error {
-	unlock, err := d.locks.Take(ctx, "mounted or unmounted", "", target)
-	if err == nil {
-		defer unlock()
-		var a *attachment
-		if a, err = d.at(target); err == nil {
-			err = f(a)
-		}
-	}
+	err := d.withLockedTarget(ctx, target, f)
 	if errors.Is(err, errStillWriting) {
 		return status.Error(codes.Aborted, err.Error()) // A shutdown waits for this code.
 	}
@@ -66,6 +59,19 @@ func (d *driver) withTarget(ctx context.Context, target string, f func(*attachme
 		return status.Error(codes.Unavailable, err.Error())
 	}
 	return err
+}
+
+func (d *driver) withLockedTarget(ctx context.Context, target string, f func(*attachment) error) error {
+	unlock, err := d.locks.Take(ctx, "mounted or unmounted", "", target)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	a, err := d.at(target)
+	if err != nil {
+		return err
+	}
+	return f(a)
 }
 
 func specOf(pool string, capability *csi.VolumeCapability) (mountSpec, error) {
@@ -150,40 +156,50 @@ func (d *driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 		if err := errors.Join(err, d.check(ctx, a)); err != nil {
 			return err
 		}
-		mounted, err := mounts.Is(target)
-		switch {
-		case err != nil, mounted:
-		case spec.rawBlock:
-			source, err = a.device(), os.WriteFile(target, nil, 0o600)
-		default:
-			err = os.MkdirAll(target, 0o750)
-		}
-		if err == nil && !mounted {
-			err = mounts.Bind(source, target, true)
+		if err := a.bind(source, target, spec.rawBlock); err != nil {
+			return err
 		}
 		if r.GetReadonly() {
 			spec.options = append(spec.options, "ro")
-		}
-		if err != nil {
-			return err
 		}
 		return mounts.Restrict(target, spec.options)
 	})
 }
 
+// bind mounts the staged directory, or the device of a raw block volume, at target, unless that is a mount point already.
+func (a *attachment) bind(staged, target string, rawBlock bool) error {
+	if mounted, err := mounts.Is(target); err != nil || mounted {
+		return err
+	}
+	if rawBlock {
+		if err := os.WriteFile(target, nil, 0o600); err != nil {
+			return err
+		}
+		return mounts.Bind(a.device(), target, true)
+	}
+	if err := os.MkdirAll(target, 0o750); err != nil {
+		return err
+	}
+	return mounts.Bind(staged, target, true)
+}
+
 func (d *driver) NodeUnpublishVolume(ctx context.Context, r *csi.NodeUnpublishVolumeRequest) (*csi.NodeUnpublishVolumeResponse, error) {
-	dir, err := filepath.EvalSymlinks(filepath.Dir(r.GetTargetPath()))
-	target := filepath.Join(dir, filepath.Base(r.GetTargetPath()))
-	if err == nil {
-		err = mounts.Unmount(ctx, target, unmountWait)
-	}
-	if err == nil {
-		err = os.Remove(target)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := unmountAndRemove(ctx, r.GetTargetPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	return &csi.NodeUnpublishVolumeResponse{}, nil
+}
+
+func unmountAndRemove(ctx context.Context, path string) error {
+	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	target := filepath.Join(dir, filepath.Base(path))
+	if err := mounts.Unmount(ctx, target, unmountWait); err != nil {
+		return err
+	}
+	return os.Remove(target)
 }
 
 func (d *driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRequest) (*csi.NodeExpandVolumeResponse, error) {

@@ -99,13 +99,13 @@ func (a *attachment) mountImage(ctx context.Context, access cephapi.Access, fsTy
 		return fmt.Errorf("format the volume: %w", err)
 	}
 	state, err := readState(ctx, device, size)
-	if err == nil && state.FSType == "" {
-		err = errors.New("the volume has data, but no ext4 or xfs file system: inspect it with `rbd device map` while no pod uses it")
-	}
-	if err == nil {
-		err = state.Repair(ctx, device, size)
-	}
 	if err != nil {
+		return err
+	}
+	if state.FSType == "" {
+		return errors.New("the volume has data, but no ext4 or xfs file system: inspect it with `rbd device map` while no pod uses it")
+	}
+	if err := state.Repair(ctx, device, size); err != nil {
 		return err
 	}
 	all := strings.Trim(strings.Join(append([]string{filesystem.Options(state.FSType)}, options...), ","), ",")

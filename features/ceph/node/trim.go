@@ -50,11 +50,11 @@ func (s *attachments) trimAll(ctx context.Context) error {
 // trim reads the record again, so that either it sees that the volume is closing, or disconnect stops it.
 func (s *attachments) trim(ctx context.Context, target string) error {
 	a, err := s.at(target)
-	if a == nil || !a.Ready || a.Closing {
+	if err != nil || a == nil || !a.Ready || a.Closing {
 		return err
 	}
 	table, err := mounts.Table(target)
-	if len(table) == 0 || !strings.HasPrefix(table[0].Options, "rw") { // A raw block volume has no mount.
+	if err != nil || len(table) == 0 || !strings.HasPrefix(table[0].Options, "rw") { // A raw block volume has no mount.
 		return err
 	}
 	_, err = fstrim.Run(ctx, target)

@@ -43,12 +43,14 @@ func (m *Manager) attach(ctx context.Context, request cephapi.AttachRequest) (ce
 	})
 	a := ceph.Attachment{Volume: volume, ID: request.ID, Node: node}
 	access, volumes, err := m.grant(ctx, pool, a)
-	if err == nil && (exclusive || pool == cephapi.Replicated) {
-		// A request that has stalled while the volume moved must not revoke the next node.
-		err = volumes.Revoke(ctx, volume, func(other ceph.Attachment) bool { return other != a && stillAttached() == nil })
-	}
 	if err != nil {
-		return cephapi.Access{}, err // The node releases the attachment, whose key it never gets.
+		return cephapi.Access{}, err // After any error, the node releases the attachment, whose key it never gets.
+	}
+	if exclusive || pool == cephapi.Replicated {
+		// A request that has stalled while the volume moved must not revoke the next node.
+		if err := volumes.Revoke(ctx, volume, func(other ceph.Attachment) bool { return other != a && stillAttached() == nil }); err != nil {
+			return cephapi.Access{}, err
+		}
 	}
 	if !exclusive && pool == cephapi.Shared {
 		if err := m.checkMayShare(ctx, a); err != nil {
@@ -101,14 +103,16 @@ func (m *Manager) grant(ctx context.Context, pool string, a ceph.Attachment) (ce
 		return cephapi.Access{}, nil, err
 	}
 	record, err := c.client().VolumeRecord(ctx, a.Volume)
-	if err == nil && record.Pool != pool {
-		err = fmt.Errorf("the volume %s is in the pool %s, not in %s", a.Volume, record.Pool, pool)
-	}
-	if err == nil && !record.Used {
-		err = c.client().MarkUsed(ctx, a.Volume)
-	}
 	if err != nil {
 		return cephapi.Access{}, nil, err
+	}
+	if record.Pool != pool {
+		return cephapi.Access{}, nil, fmt.Errorf("the volume %s is in the pool %s, not in %s", a.Volume, record.Pool, pool)
+	}
+	if !record.Used {
+		if err := c.client().MarkUsed(ctx, a.Volume); err != nil {
+			return cephapi.Access{}, nil, err
+		}
 	}
 	var access ceph.Access
 	if record.Location != nil {
@@ -128,9 +132,12 @@ func (m *Manager) attachmentsOfCaller(ctx context.Context) (own []cephapi.Attach
 		return nil, err
 	}
 	all, err := c.client().Attachments(ctx)
-	maps.DeleteFunc(all, func(a ceph.Attachment, _ bool) bool { return a.Node != hostapi.CallingNode(ctx) })
-	if err != nil || len(all) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	maps.DeleteFunc(all, func(a ceph.Attachment, _ bool) bool { return a.Node != hostapi.CallingNode(ctx) })
+	if len(all) == 0 {
+		return nil, nil
 	}
 	evicted, err := c.client().Evicted(ctx)
 	if err != nil {
@@ -153,6 +160,9 @@ func (m *Manager) release(ctx context.Context, request cephapi.ReleaseRequest) e
 // revoke shuts a node out of the selected volumes. It needs no PV, which a restore may have removed.
 func (c connection) revoke(ctx context.Context, node string, selected func(volume string) bool) error {
 	all, err := c.client().Attachments(ctx)
+	if err != nil {
+		return err
+	}
 	volumes := map[string]bool{}
 	for a := range all {
 		if a.Node == node && selected(a.Volume) {

@@ -197,10 +197,10 @@ func (m *Manager) endJob(v *jobVolume) {
 
 func (c connection) deleteCapture(ctx context.Context, pool string, s ceph.Snapshot) error {
 	volumes, err := c.pool(pool)
-	if err == nil {
-		err = volumes.DeleteCapture(ctx, s)
-	}
 	if err != nil {
+		return err
+	}
+	if err := volumes.DeleteCapture(ctx, s); err != nil {
 		return err
 	}
 	return c.client().DeleteCaptureRecord(ctx, s.Name)
@@ -209,6 +209,9 @@ func (c connection) deleteCapture(ctx context.Context, pool string, s ceph.Snaps
 // removeOldCaptures deletes the captures that belong to no job. Only the leader may call it.
 func (m *Manager) removeOldCaptures(ctx context.Context, c connection) error {
 	records, err := c.client().CaptureRecords(ctx)
+	if err != nil {
+		return err
+	}
 	for name, r := range records {
 		if m.jobs.find(func(v *jobVolume) bool { return v.capture == name }) == nil {
 			err = errors.Join(err, c.deleteCapture(ctx, r.Pool, ceph.Snapshot{Volume: r.Volume, Name: name}))

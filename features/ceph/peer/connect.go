@@ -171,40 +171,49 @@ func (m *Manager) probe(ctx context.Context, request cephapi.ConnectRequest) (c 
 		return c, owner, fmt.Errorf("%w: the user needs the capabilities that the manual lists", err)
 	}
 	cluster, err := m.clusterID(ctx)
-	if err == nil && owner.Cluster != "" && owner.Cluster != cluster && !request.TakeOver {
-		err = errors.New("another Tripod cluster uses this Ceph cluster, and only one can: run `controld storage disconnect` there, or add --take-over if that cluster is gone")
+	if err != nil {
+		return c, owner, err
+	}
+	if owner.Cluster != "" && owner.Cluster != cluster && !request.TakeOver {
+		return c, owner, errors.New("another Tripod cluster uses this Ceph cluster, and only one can: " +
+			"run `controld storage disconnect` there, or add --take-over if that cluster is gone")
 	}
 	owner.Cluster = cluster
 	return connection{
 		FSID: monitors.FSID, Monitors: maps.Clone(monitors.Addresses), User: request.User, Key: request.Key,
 		BlockPool: request.BlockPool, FileSystem: request.FileSystem, Hosts: daemons.Hosts(), SetUpByTripod: owner.SetUpByTripod,
-	}, owner, err
+	}, owner, nil
 }
 
 // disconnect deletes the classes between two checks, so that no volume is provisioned after the second.
 func (m *Manager) disconnect(ctx context.Context, _ hostapi.None, report progress) error {
 	c, err := m.connection()
 	unreadable := errors.Is(err, errUnreadable)
-	if err == nil || unreadable {
-		err = m.checkNoVolumes(ctx, cephapi.Replicated, cephapi.Shared)
-	}
-	if err != nil || hostapi.IsDryRun(ctx) {
+	if err != nil && !unreadable {
 		return err
 	}
-	kube, err := m.API.Client()
-	if err == nil {
-		err = deleteClasses(ctx, kube)
+	if err := m.checkNoVolumes(ctx, cephapi.Replicated, cephapi.Shared); err != nil || hostapi.IsDryRun(ctx) {
+		return err
 	}
-	if err == nil {
-		err = m.checkNoVolumes(ctx, cephapi.Replicated, cephapi.Shared)
-	}
-	if err != nil {
+	if err := m.stopProvisioning(ctx); err != nil {
 		return errors.Join(err, m.ensureClasses(ctx, c))
 	}
 	if !unreadable {
 		c.deregister(ctx, report)
 	}
 	return m.save(ctx, &connection{Disconnected: true, version: c.version})
+}
+
+// stopProvisioning deletes the classes, and fails if a volume was created meanwhile.
+func (m *Manager) stopProvisioning(ctx context.Context) error {
+	kube, err := m.API.Client()
+	if err != nil {
+		return err
+	}
+	if err := deleteClasses(ctx, kube); err != nil {
+		return err
+	}
+	return m.checkNoVolumes(ctx, cephapi.Replicated, cephapi.Shared)
 }
 
 // deregister removes the ownership record and the users of this cluster from Ceph. It only reports a failure, because

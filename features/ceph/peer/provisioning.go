@@ -54,10 +54,13 @@ func (p *Provisioner) Volumes(ctx context.Context) (all []disks.VolumeInfo, _ er
 		return nil, status.Error(codes.Unimplemented, err.Error())
 	}
 	records, err := c.client().VolumeRecords(ctx, "")
+	if err != nil {
+		return nil, err
+	}
 	for name, r := range records {
 		all = append(all, disks.VolumeInfo{Handle: disks.Handle(r.Pool, name), Size: r.Size, FSType: r.FSType, Owner: disks.Owner{Cluster: r.Cluster, Claim: r.Claim}, Blank: !r.Used})
 	}
-	return all, err
+	return all, nil
 }
 
 // Call invokes one of disks.Methods.

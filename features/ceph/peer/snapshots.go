@@ -25,30 +25,43 @@ func describeSnapshot(name string, r ceph.SnapshotRecord) *csi.Snapshot {
 
 func (c connection) snapshotRecord(ctx context.Context, name string) (ceph.SnapshotRecord, error) {
 	records, err := c.client().SnapshotRecords(ctx, name)
-	record, found := records[name]
-	if err == nil && !found {
-		err = fmt.Errorf("the snapshot %s %w", name, ceph.ErrNotFound)
+	if err != nil {
+		return ceph.SnapshotRecord{}, err
 	}
-	return record, err
+	record, found := records[name]
+	if !found {
+		return ceph.SnapshotRecord{}, fmt.Errorf("the snapshot %s %w", name, ceph.ErrNotFound)
+	}
+	return record, nil
 }
 
 // createSnapshot writes the record last, because it states that the snapshot is ready.
 func (c connection) createSnapshot(ctx context.Context, pool string, s ceph.Snapshot) (*csi.CreateSnapshotResponse, error) {
-	volumes, _ := c.pool(pool) // Call has checked it.
 	record, err := c.snapshotRecord(ctx, s.Name)
 	if errors.Is(err, ceph.ErrNotFound) {
-		if err := c.checkSnapshotLimit(ctx, pool, s.Volume); err != nil {
-			return nil, err
-		}
-		record = ceph.SnapshotRecord{Pool: pool, Volume: s.Volume, Time: time.Now().UTC()}
-		if err = volumes.CreateSnapshot(ctx, s); err == nil {
-			record.Size, err = volumes.Size(ctx, s.Volume)
-		}
-		if err == nil {
-			err = c.client().WriteSnapshotRecord(ctx, s.Name, record)
-		}
+		record, err = c.createAndRecordSnapshot(ctx, pool, s)
 	}
-	return &csi.CreateSnapshotResponse{Snapshot: describeSnapshot(s.Name, record)}, err
+	if err != nil {
+		return nil, err
+	}
+	return &csi.CreateSnapshotResponse{Snapshot: describeSnapshot(s.Name, record)}, nil
+}
+
+func (c connection) createAndRecordSnapshot(ctx context.Context, pool string, s ceph.Snapshot) (ceph.SnapshotRecord, error) {
+	volumes, _ := c.pool(pool) // Call has checked it.
+	if err := c.checkSnapshotLimit(ctx, pool, s.Volume); err != nil {
+		return ceph.SnapshotRecord{}, err
+	}
+	began := time.Now().UTC()
+	if err := volumes.CreateSnapshot(ctx, s); err != nil {
+		return ceph.SnapshotRecord{}, err
+	}
+	size, err := volumes.Size(ctx, s.Volume)
+	if err != nil {
+		return ceph.SnapshotRecord{}, err
+	}
+	record := ceph.SnapshotRecord{Pool: pool, Volume: s.Volume, Time: began, Size: size}
+	return record, c.client().WriteSnapshotRecord(ctx, s.Name, record)
 }
 
 func (c connection) checkSnapshotLimit(ctx context.Context, pool, volume string) error {
@@ -74,10 +87,10 @@ func (c connection) deleteSnapshot(ctx context.Context, name string) error {
 		return err
 	}
 	volumes, err := c.pool(record.Pool)
-	if err == nil {
-		err = volumes.DeleteSnapshot(ctx, ceph.Snapshot{Volume: record.Volume, Name: name})
-	}
 	if err != nil {
+		return err
+	}
+	if err := volumes.DeleteSnapshot(ctx, ceph.Snapshot{Volume: record.Volume, Name: name}); err != nil {
 		return err
 	}
 	return c.client().DeleteSnapshotRecord(ctx, name)
@@ -86,11 +99,14 @@ func (c connection) deleteSnapshot(ctx context.Context, name string) error {
 // listSnapshots returns the snapshot with a handle, or all if the handle is empty.
 func (c connection) listSnapshots(ctx context.Context, handle string) (*csi.ListSnapshotsResponse, error) {
 	records, err := c.client().SnapshotRecords(ctx, "")
+	if err != nil {
+		return nil, err
+	}
 	response := &csi.ListSnapshotsResponse{}
 	for name, record := range records {
 		if snapshot := describeSnapshot(name, record); handle == "" || handle == snapshot.GetSnapshotId() {
 			response.Entries = append(response.Entries, &csi.ListSnapshotsResponse_Entry{Snapshot: snapshot})
 		}
 	}
-	return response, err
+	return response, nil
 }

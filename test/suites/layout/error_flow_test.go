@@ -6,7 +6,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,11 +18,6 @@ var (
 	// errorWithoutEffects matches the functions that only construct an error or return a recorded one.
 	errorWithoutEffects = regexp.MustCompile(`^(errors\.New|apierrors\.New\w+|context\.Cause|\w+\.Errorf|.+\.Err)$`)
 )
-
-// eagerCallExemptions lists the files, as patterns, that may pass a call to cmp.Or after an error, with the reason.
-var eagerCallExemptions = map[string]string{
-	"features/ceph/...": "the calls only validate their arguments or construct an error",
-}
 
 // isError reports whether the names in an expression show that it is an error.
 func isError(e ast.Expr) bool {
@@ -84,8 +78,7 @@ func eagerCalls(file *ast.File) (calls []*ast.CallExpr) {
 	return calls
 }
 
-func checkEagerCalls(tr tree, exempt map[string]string) (bad []string, _ error) {
-	patterns, unused := slices.Sorted(maps.Keys(exempt)), maps.Clone(exempt)
+func checkEagerCalls(tr tree) (bad []string, _ error) {
 	for _, name := range tr.names(".go") {
 		if strings.HasSuffix(name, "_test.go") || !strings.Contains(tr[name], "cmp.Or(") {
 			continue
@@ -96,29 +89,21 @@ func checkEagerCalls(tr tree, exempt map[string]string) (bad []string, _ error) 
 			return nil, fmt.Errorf("parse: %w", err)
 		}
 		for _, call := range eagerCalls(file) {
-			if i := slices.IndexFunc(patterns, func(p string) bool { return within(name, []string{p}) }); i >= 0 {
-				delete(unused, patterns[i])
-				continue
-			}
 			bad = append(bad, fmt.Sprintf("%s: cmp.Or calls %s even after an error: return early, or make the call on its own line",
 				positions.Position(call.Pos()), types.ExprString(call.Fun)))
 		}
-	}
-	for _, pattern := range slices.Sorted(maps.Keys(unused)) {
-		bad = append(bad, pattern+" needs no exemption: remove it from eagerCallExemptions")
 	}
 	return bad, nil
 }
 
 func TestNoCallIsHiddenBehindAnError(t *testing.T) {
-	bad, err := checkEagerCalls(checkout(t), eagerCallExemptions)
+	bad, err := checkEagerCalls(checkout(t))
 	holds(t, bad, err)
 }
 
 func TestCheckEagerCalls_FindsCallsAfterErrors(t *testing.T) {
 	for _, c := range []struct {
 		body           string
-		exempt         map[string]string
 		wantComplaints int
 	}{
 		{body: "use(cmp.Or(err, save()))", wantComplaints: 1},
@@ -133,10 +118,8 @@ func TestCheckEagerCalls_FindsCallsAfterErrors(t *testing.T) {
 		{body: "size, err := cmp.Or(size, defaultSize()), save()"},
 		{body: "sort(func(a, b T) int { return cmp.Or(byAge(a, b), byName(a, b)) })"},
 		{body: "use(cmp.Or(message, err.Error()))"},
-		{body: "use(cmp.Or(err, save()))", exempt: map[string]string{"x/...": "a reason"}},
-		{body: "use(err)", exempt: map[string]string{"x/...": "a reason"}, wantComplaints: 1},
 	} {
-		bad, err := checkEagerCalls(tree{"x/a.go": "package x\nfunc f() (int, error) {" + c.body + "}"}, c.exempt)
+		bad, err := checkEagerCalls(tree{"x/a.go": "package x\nfunc f() (int, error) {" + c.body + "}"})
 		if err != nil || len(bad) != c.wantComplaints {
 			t.Errorf("%s: got %q and %v, want %d complaints", c.body, bad, err, c.wantComplaints)
 		}

@@ -99,18 +99,24 @@ func configure(ctx context.Context, c cephapi.HostConfig) error {
 		}
 	}
 	if c.AdminKey != "" {
-		err = writeFile(ctx, "/etc/ceph/ceph.client.admin.keyring", keyring("client.admin", c.AdminKey), 0o600)
+		if err := writeFile(ctx, "/etc/ceph/ceph.client.admin.keyring", keyring("client.admin", c.AdminKey), 0o600); err != nil {
+			return err
+		}
 	}
-	if err == nil && c.MonitorKey != "" {
-		err = startMonitor(ctx, name, c)
+	if c.MonitorKey != "" {
+		if err := startMonitor(ctx, name, c); err != nil {
+			return err
+		}
 	}
-	if err == nil && c.ManagerKey != "" {
-		err = startWithKey(ctx, "mgr", name, c.ManagerKey)
+	if c.ManagerKey != "" {
+		if err := startWithKey(ctx, "mgr", name, c.ManagerKey); err != nil {
+			return err
+		}
 	}
-	if err == nil && c.MetadataServerKey != "" {
-		err = startWithKey(ctx, "mds", ceph.MetadataServerID(name), c.MetadataServerKey)
+	if c.MetadataServerKey != "" {
+		return startWithKey(ctx, "mds", ceph.MetadataServerID(name), c.MetadataServerKey)
 	}
-	return err
+	return nil
 }
 
 func unit(kind, id string) string { return "ceph-" + kind + "@" + id + ".service" }
@@ -178,16 +184,16 @@ func startMonitor(ctx context.Context, name string, c cephapi.HostConfig) error 
 	for _, monitor := range slices.Sorted(maps.Keys(c.Monitors)) {
 		createMap = append(createMap, "--addv", monitor, "[v2:"+c.Monitors[monitor].String()+"]")
 	}
-	err := os.WriteFile(work+"/keyring", []byte(keys), 0o600)
-	if err == nil {
-		err = runAll(ctx, append(createMap, work+"/map"),
-			[]string{"ceph-mon", "--mkfs", "--id", name, "--mon-data", work + "/data", "--monmap", work + "/map", "--keyring", work + "/keyring", "--log-file="},
-			[]string{"chmod", "700", work + "/data"}, []string{"sync", "--file-system", work})
+	if err := os.WriteFile(work+"/keyring", []byte(keys), 0o600); err != nil {
+		return err
 	}
-	if err == nil {
-		err = os.Rename(work+"/data", daemonDir("mon", name))
-	}
+	err := runAll(ctx, append(createMap, work+"/map"),
+		[]string{"ceph-mon", "--mkfs", "--id", name, "--mon-data", work + "/data", "--monmap", work + "/map", "--keyring", work + "/keyring", "--log-file="},
+		[]string{"chmod", "700", work + "/data"}, []string{"sync", "--file-system", work})
 	if err != nil {
+		return err
+	}
+	if err := os.Rename(work+"/data", daemonDir("mon", name)); err != nil {
 		return err
 	}
 	return start(ctx, "mon", name)
