@@ -90,3 +90,24 @@ func TestRelease_LeavesNoShortEntryForARecordedClient(t *testing.T) {
 		t.Errorf("got error %v and these calls, want the client marked as released, and its entry unchanged:\n%s", err, got)
 	}
 }
+
+func TestIsDiskNeeded_WantsEveryPlacementGroupCleanWithoutIt(t *testing.T) {
+	const moved = `{"state": "active+clean+scrubbing", "up": [0, 2, 3], "acting": [0, 2, 3]}`
+	for _, c := range []struct {
+		name, groups string
+		want         bool
+	}{
+		{name: "moved", groups: moved},
+		{name: "no statistics", want: true},
+		{name: "peering", groups: moved + `, {"state": "peering", "up": [0, 2, 3], "acting": [0, 2, 3]}`, want: true},
+		{name: "degraded", groups: moved + `, {"state": "active+undersized+degraded", "up": [0, 2], "acting": [0, 2]}`, want: true},
+		{name: "a member again", groups: moved + `, {"state": "active+clean+remapped", "up": [0, 2], "acting": [0, 2, 1]}`, want: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			fakeprogram.Install(t, "ceph", `*"pg dump"*) echo '{"pg_stats": [`+c.groups+`]}';;`)
+			if got, err := (Client{}).IsDiskNeeded(t.Context(), 1); err != nil || got != c.want {
+				t.Errorf("got %t and the error %v, want %t", got, err, c.want)
+			}
+		})
+	}
+}

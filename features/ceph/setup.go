@@ -151,7 +151,29 @@ func (c Client) IsDiskNeeded(ctx context.Context, id int) (bool, error) {
 	if failedWith(err, syscall.EBUSY) || failedWith(err, syscall.EAGAIN) {
 		return true, nil
 	}
-	return err != nil, err
+	if err != nil {
+		return true, err
+	}
+	// The manager discards the statistics of an OSD that is out, so that command only checks that no placement group has it as
+	// a member. One that is still peering has not asked for the OSD's copy yet.
+	dump, err := query[struct {
+		Groups []placementGroup `json:"pg_stats"`
+	}](ctx, c, "ceph", "pg", "dump", "pgs_brief")
+	if err != nil {
+		return true, fmt.Errorf("read Ceph's placement groups: %w", err)
+	}
+	return len(dump.Groups) == 0 || slices.ContainsFunc(dump.Groups, func(g placementGroup) bool { return !g.isCleanWithout(id) }), nil
+}
+
+type placementGroup struct {
+	State      string
+	Up, Acting []int
+}
+
+// isCleanWithout reports whether other OSDs have all copies of the group.
+func (g placementGroup) isCleanWithout(osd int) bool {
+	states := strings.Split(g.State, "+")
+	return slices.Contains(states, "active") && slices.Contains(states, "clean") && !slices.Contains(slices.Concat(g.Up, g.Acting), osd)
 }
 
 // PurgeDisk removes a stopped OSD from the cluster. Ceph refuses that while it needs the OSD.
