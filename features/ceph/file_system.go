@@ -226,6 +226,12 @@ func (f FileSystem) Grant(ctx context.Context, a Attachment) (Access, error) {
 		return Access{}, err
 	}
 	at, err := f.Locate(ctx, a.Volume)
+	if errors.Is(err, errSwitching) { // The leader may be copying another volume, or run a release that has no migrations.
+		if err := f.SettleMigrations(ctx, a.Volume); err != nil {
+			return Access{}, err
+		}
+		at, err = f.Locate(ctx, a.Volume)
+	}
 	if err != nil {
 		return Access{}, err
 	}

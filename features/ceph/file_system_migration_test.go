@@ -122,7 +122,7 @@ func TestMigration(t *testing.T) {
 	c := cephtest.Start(t)
 	t.Run("IsolatesACloneAndKeepsItsSnapshots", func(t *testing.T) { testMigrationIsolates(newOldClone(t, c, "isolated")) })
 	t.Run("LosesToANodeOrANewLeader", func(t *testing.T) { testMigrationAborts(newOldClone(t, c, "aborted")) })
-	t.Run("NewLeaderCompletesTheSwitch", func(t *testing.T) { testInterruptedSwitch(newOldClone(t, c, "switched")) })
+	t.Run("AnyPeerCompletesTheSwitch", func(t *testing.T) { testInterruptedSwitch(newOldClone(t, c, "switched")) })
 	t.Run("WaitsForUsersAndSpace", func(t *testing.T) { testMigrationWaits(newOldClone(t, c, "waiting")) })
 }
 
@@ -206,6 +206,9 @@ func testInterruptedSwitch(m migrationTest) {
 		if calls++; calls == 1 {
 			return nil
 		}
+		record := m.record()
+		record.Location = nil
+		must(m.T, m.fs.Client.WriteVolumeRecord(m.Context(), m.volume, record))
 		m.inSubvolume(func(dir string, names []string) { // This is the first rename of the switch.
 			must(m.T, os.Mkdir(dir+"/.snap/between-copy-and-switch", 0o700))
 			must(m.T, os.Rename(dir+"/"+directory, dir+"/"+names[1]+"/"+directory))
@@ -217,6 +220,7 @@ func testInterruptedSwitch(m migrationTest) {
 	if _, err := m.fs.Size(m.Context(), m.volume); err == nil || errors.Is(err, ceph.ErrNotFound) {
 		m.Errorf("got %v between the renames, want an error that does not call the volume missing", err)
 	}
+	m.want("text") // The new leader may be busy with another volume's copy.
 	m.finish()
 	m.want("text")
 	m.wantNoLeftovers()
