@@ -24,6 +24,9 @@ const sessionExpiry = 10 * time.Minute
 // ticketLifetime is much longer than a revoked user's clients can use their old tickets: three hours with Ceph's defaults.
 const ticketLifetime = 24 * time.Hour
 
+// revocationLead is how long before the end of its entry on the blocklist an evicted client loses its rights.
+const revocationLead = 2 * ticketLifetime
+
 // clientRecord is a client that a node has registered. The node chooses the address, so it can be invalid.
 type clientRecord struct {
 	Attachment
@@ -174,7 +177,7 @@ func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {
 		switch user := all[r.Attachment]; {
 		case user.revoked:
 			revoked = append(revoked, r.Attachment)
-		case user.toFileSystem && isListed && !lastsFor(end, 2*ticketLifetime):
+		case user.toFileSystem && isListed && !lastsFor(end, revocationLead):
 			if err := c.withdrawRights(ctx, r.Attachment); err != nil {
 				return next, err
 			}

@@ -30,12 +30,12 @@ var (
 // UnsafeSettings describes the cluster's settings that put the volumes of a file system at risk when a client fails, each
 // with its fix. It sees only Ceph's configuration database, not the daemons' configuration files.
 func (c Client) UnsafeSettings(ctx context.Context) (problems []string, _ error) {
-	short, err := c.describeShortEvictions(ctx)
+	seconds, err := c.evictionSeconds(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if short != "" {
-		problems = append(problems, short)
+	if seconds < evictionDuration.Seconds() {
+		problems = append(problems, describeShortEvictions(seconds))
 	}
 	out, err := c.run(ctx, "ceph", "config", "get", "mds", deferEvictionOption)
 	if err := except(syscall.ENOENT, err); err != nil {
@@ -48,30 +48,33 @@ func (c Client) UnsafeSettings(ctx context.Context) (problems []string, _ error)
 	return problems, nil
 }
 
-// describeShortEvictions returns "" if Ceph blocks an evicted client long enough.
-func (c Client) describeShortEvictions(ctx context.Context) (string, error) {
+// evictionSeconds returns how long Ceph blocks an evicted client.
+func (c Client) evictionSeconds(ctx context.Context) (float64, error) {
 	out, err := c.run(ctx, "ceph", "config", "get", "mon", evictionDurationOption)
 	if err != nil {
-		return "", fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
+		return 0, fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
 	}
 	seconds, err := strconv.ParseFloat(strings.TrimSpace(out), 64)
 	if err != nil {
-		return "", fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
+		return 0, fmt.Errorf("read Ceph's option %s: %w", evictionDurationOption, err)
 	}
-	if seconds >= evictionDuration.Seconds() {
-		return "", nil
-	}
+	return seconds, nil
+}
+
+func describeShortEvictions(seconds float64) string {
 	return fmt.Sprintf("Ceph blocks an evicted client for only %.0f minutes, so a frozen host could overwrite "+
-		"newer data in a shared volume: run `ceph %s`", seconds/60, strings.Join(lengthenEvictions, " ")), nil
+		"newer data in a shared volume: run `ceph %s`", seconds/60, strings.Join(lengthenEvictions, " "))
 }
 
 // RequireLongEvictions replaces Ceph's default for the duration of an eviction, because nothing else can lengthen the entries
-// that Ceph adds. It changes no value that an administrator has set, and returns an error with the fix if that is too short.
+// that Ceph adds. It changes no value that an administrator has set, and returns an error with the fix if that is too short
+// for RenewBlocks to revoke the client in time.
 func (c Client) RequireLongEvictions(ctx context.Context) (changed bool, _ error) {
-	short, err := c.describeShortEvictions(ctx)
-	if err != nil || short == "" {
+	seconds, err := c.evictionSeconds(ctx)
+	if err != nil || seconds >= revocationLead.Seconds() {
 		return false, err
 	}
+	short := describeShortEvictions(seconds)
 	settings, err := query[[]setting](ctx, c, "ceph", "config", "dump")
 	if err != nil {
 		return false, fmt.Errorf("read Ceph's settings: %w", err)

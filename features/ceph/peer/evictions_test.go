@@ -33,6 +33,7 @@ func TestShortEvictions_AreLengthenedOrStopAFurtherNode(t *testing.T) {
 		{name: "Ceph's default", users: bothUsers, seconds: "3600", wantSet: true},
 		{name: "a long value", users: bothUsers, seconds: "2592000"},
 		{name: "a chosen short value", users: bothUsers, seconds: "600", settings: `{"name": "mon_osd_blocklist_default_expire"}`, wantErr: setOption},
+		{name: "a chosen week", users: bothUsers, seconds: "604800", settings: `{"name": "mon_osd_blocklist_default_expire"}`},
 		{name: "an earlier short entry", users: bothUsers, seconds: "2592000", blocklist: shortEntry, wantErr: "is on Ceph's blocklist only until"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
