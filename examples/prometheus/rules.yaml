@@ -327,7 +327,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Shared volumes on Ceph are not fully protected."
-      description: "Change the setting of Ceph, or replace the PVC, as the message says. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      description: "Change the setting of Ceph, or stop the volume's pods once, as the message says. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodClusterDNSFailing
     expr: max by (code, node) (tripod_health_warnings{code="cluster-dns-failing"}) > 0
     for: 5m
@@ -447,6 +447,13 @@ groups:
     annotations:
       summary: "A Ready node has a critical problem."
       description: "Run `noded status` on that node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeFeedDenied
+    expr: max by (code, node) (tripod_health_warnings{code="node-feed-denied"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node may not read the cluster's settings."
+      description: "Check the ClusterRole and ClusterRoleBinding tripod:node-feed, and any webhook that rejects them or denies the node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNodeHeartbeatFailing
     expr: max by (code, node) (tripod_health_warnings{code="node-heartbeat-failing"}) > 0
     for: 5m
@@ -720,13 +727,6 @@ groups:
     annotations:
       summary: "chrony refuses a host's time source."
       description: "Run `chronyc selectdata -a -v` on the host. Remove unreachable NTS sources from chrony's configuration, or raise maxdistance, and run `systemctl restart chrony`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
-  - alert: TripodUnclassified
-    expr: max by (code, node) (tripod_health_warnings{code="unclassified"}) > 0
-    for: 15m
-    labels: {severity: warning}
-    annotations:
-      summary: "A daemon of an earlier release reports a problem."
-      description: "Follow the advice in the message. The problem gets a code of its own when that host is upgraded. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodVIPLinkDown
     expr: max by (code, node) (tripod_health_warnings{code="vip-link-down"}) > 0
     for: 5m
