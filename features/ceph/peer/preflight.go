@@ -47,7 +47,7 @@ func callNode[Request, Response any](ctx context.Context, m *Manager, node *core
 		case err == nil:
 			return response, nil
 		case errors.Is(err, hostapi.ErrUnsupported):
-			return response, fmt.Errorf("node %s runs a release without Ceph: run `controld upgrade`", node.Name)
+			return response, fmt.Errorf("node %s does not run noded: choose another node", node.Name)
 		case !errors.Is(err, hostapi.ErrUnreachable) || time.Since(began) > restartWait || !delay.Sleep(ctx, time.Second):
 			return response, fmt.Errorf("node %s: %w", node.Name, err)
 		}

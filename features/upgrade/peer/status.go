@@ -36,8 +36,9 @@ func (s *Server) VersionNotes(peers []peer.PeerStatus, nodes []peer.NodeStatus) 
 }
 
 func (s *Server) metrics() []prometheus.Collector {
-	options := prometheus.GaugeOpts{Name: "controld_upgrade_stopped", Help: "1 while an upgrade waits for an operator."}
-	return []prometheus.Collector{prometheus.NewGaugeFunc(options, func() float64 {
+	return []prometheus.Collector{prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "controld_upgrade_stopped", Help: "1 while an upgrade waits for an operator.",
+	}, func() float64 {
 		if plan, err := s.Upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
 			return 1
 		}

@@ -78,10 +78,10 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"yields.json":          {"raftfsm", "yieldRecord"},
 
 	"order.json":  {"features/upgrade/upkeep", "acceptedTask"},
-	"report.json": {"features/upgrade/upkeep", "Report"},
+	"report.json": {"api/upkeepapi", "Report"},
 	"status.json": {"features/timesync", "status"},
 	"time.json":   {"api/timeapi", "Settings"},
-	"upkeep.json": {"features/upgrade/upkeep", "DesiredState"},
+	"upkeep.json": {"api/upkeepapi", "DesiredState"},
 
 	".ended":               {"nodeagent", "terminationRecord"},
 	"allocation.json":      {"nodeagent", "allocation"},
