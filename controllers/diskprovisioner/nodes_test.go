@@ -72,7 +72,7 @@ func TestProxy_SeparatesDriverAndTransportErrors(t *testing.T) {
 	}{
 		"full": {codes.ResourceExhausted, true, "pool default has 3 GiB left"},
 		"away": {codes.Unknown, false, "connection refused"},
-		"old":  {codes.Unimplemented, true, "its noded is older"},
+		"old":  {codes.Unimplemented, true, "does not run noded"},
 	} {
 		err := nodes.Call(t.Context(), node, "CreateVolume", request, answer)
 		if status.Code(err) != want.code || isDriverRefusal(err) != want.refused || !strings.Contains(errorMessage(err), want.text) {

@@ -37,7 +37,8 @@ type callGraph map[string]*sourceFunc
 // loadCallGraph type-checks the source, so that it also finds calls on paths that no test runs.
 func loadCallGraph(t *testing.T) callGraph {
 	t.Helper()
-	list := exec.Command("go", "list", "-export", "-deps", "-f", `{{.ImportPath}}|{{.Export}}|{{.Dir}}|{{join .GoFiles " "}}`, modulePath+"controllers", modulePath+"scheduling")
+	list := exec.Command("go", "list", "-export", "-deps", "-f", `{{.ImportPath}}|{{.Export}}|{{.Dir}}|{{join .GoFiles " "}}`,
+		modulePath+"controllers", modulePath+"features/power/controllers", modulePath+"scheduling")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	requireNoError(t, err)

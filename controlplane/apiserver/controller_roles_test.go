@@ -103,10 +103,10 @@ func neededCalls(t *testing.T, graph callGraph, controller, dir string) map[apiC
 func TestControllerRoles_MatchTheCallsInTheSource(t *testing.T) {
 	graph, c := loadCallGraph(t), startWithHardenedRoles(t)
 	dirs := map[string]string{"scheduler": "scheduling", "clock": "controllers/runtime/elapsed"}
-	libraries := []string{"runtime", "podbackoff", "podindex"} // Their calls count for the controllers that use them.
+	const library = "runtime" // Its calls count for the controllers that use it.
 	for _, f := range graph {
 		name := path.Base(f.pkg)
-		if (path.Dir(f.pkg) == "controllers" || strings.HasPrefix(f.pkg, "controllers/internal/")) && !slices.Contains(libraries, name) {
+		if path.Base(path.Dir(f.pkg)) == "controllers" && name != library {
 			dirs[name] = f.pkg
 		}
 	}
