@@ -299,7 +299,7 @@ func TestHarden_NamesWorkloadsThatCISProfileRejects(t *testing.T) {
 func TestHarden_FailedWriteNamesAdminBinding(t *testing.T) {
 	c := newFakeCluster(t, 1)
 	c.managers[0].deps.PrepareAPI = func(ctx context.Context, _ bool) error {
-		return c.records.Write(ctx, map[string]any{"/plan": "an upgrade has started"})
+		return c.records.Write(ctx, map[string]any{security.Key: security.NewRecord(cis)})
 	}
 	_, err := c.managers[0].harden(t.Context(), securityapi.HardenRequest{})
 	if !errors.Is(err, records.ErrChanged) || !strings.Contains(err.Error(), "delete clusterrolebinding tripod:admins") {
