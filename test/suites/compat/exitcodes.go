@@ -26,6 +26,10 @@ const (
 	farFuture       = `"2200-01-01T00:00:00Z"`
 	healthyPeerJSON = `"leader": "a", "certificatesExpire": ` + farFuture + `, "peers": [{"name": "a", "voter": true, "leader": true, "reachable": true}]`
 	healthyNodeJSON = `"running": true, "joined": true, "ready": "True", "clientCertificateExpires": ` + farFuture + `, "servingCertificateExpires": ` + farFuture
+
+	// The daemons evaluate their own status, and send the resulting warnings with it.
+	nodeNotReadyJSON = `"health": [{"code": "node-not-ready", "severity": "critical", "host": "b", "message": "node b is not ready"}], `
+	dnsFailingJSON   = `"health": [{"code": "cluster-dns-failing", "severity": "critical", "message": "no answer"}], `
 )
 
 var exitCodeCases = []exitCodeCase{
@@ -36,7 +40,7 @@ var exitCodeCases = []exitCodeCase{
 	{command: "controld config --check", situation: "valid file"},
 	{command: "controld config --check", situation: "unknown key", extraConfig: "noSuchKey: 1"},
 	{command: "controld status", situation: "healthy", daemonResponse: `{"ready": true, ` + healthyPeerJSON + `}`},
-	{command: "controld status", situation: "a node is not ready", daemonResponse: `{"ready": true, "nodes": [{"name": "b", "ready": "False"}], ` + healthyPeerJSON + `}`},
+	{command: "controld status", situation: "a node is not ready", daemonResponse: `{"ready": true, "nodes": [{"name": "b", "ready": "False"}], ` + nodeNotReadyJSON + healthyPeerJSON + `}`},
 	{command: "controld status", situation: "the peer is not ready", daemonResponse: `{"ready": false, ` + healthyPeerJSON + `}`},
 	{command: "controld status", situation: "invalid response", daemonResponse: "not JSON"},
 	{command: "controld status", situation: "not running"},
@@ -51,7 +55,7 @@ var exitCodeCases = []exitCodeCase{
 	{command: "noded config --check", situation: "valid file"},
 	{command: "noded config --check", situation: "unknown key", extraConfig: "noSuchKey: 1"},
 	{command: "noded status", situation: "healthy", daemonResponse: `{` + healthyNodeJSON + `}`},
-	{command: "noded status", situation: "DNS fails", daemonResponse: `{"dnsProblem": "no answer", ` + healthyNodeJSON + `}`},
+	{command: "noded status", situation: "DNS fails", daemonResponse: `{"dnsProblem": "no answer", ` + dnsFailingJSON + healthyNodeJSON + `}`},
 	{command: "noded status", situation: "not joined"},
 	{command: "noded why connection a/b a/c:80", situation: "allowed", daemonResponse: `{"allowed": true}`},
 	{command: "noded why connection a/b a/c:80", situation: "forbidden", daemonResponse: `{"allowed": false}`},
