@@ -15,7 +15,7 @@ import (
 
 // Warnings returns the problems of the applications that need an operator's attention.
 func (m *Manager) Warnings(ctx context.Context, peers []peer.PeerStatus) (warnings []health.Warning) {
-	if !m.Peer.Readiness.Ready() {
+	if !m.Readiness.Ready() {
 		return nil
 	}
 	unreachable := func(name string) bool { // The status reports such a peer already.
@@ -28,7 +28,7 @@ func (m *Manager) Warnings(ctx context.Context, peers []peer.PeerStatus) (warnin
 	for _, name := range slices.Sorted(maps.Keys(unanswered)) {
 		warnings = append(warnings, feature.Unchecked(name, "the applications directory of peer "+name, unanswered[name]))
 	}
-	return append(warnings, applicationWarnings(m.Peer.Identity.Name, all)...)
+	return append(warnings, applicationWarnings(m.Identity.Name, all)...)
 }
 
 // applicationWarnings returns the warnings for the applications as a peer sees them.

@@ -71,7 +71,9 @@ func TestJoinExplainsRefusals(t *testing.T) {
 		{name: "clock an hour behind the cluster", skew: time.Hour, handler: answer(200, ""), want: []string{"clock of this host says", "timedatectl"}, final: true},
 		{name: "clock an hour off by the Date header", handler: func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Date", time.Now().Add(-time.Hour).UTC().Format(http.TimeFormat))
-			json.NewEncoder(w).Encode(membershipapi.JoinResponse{})
+			if err := json.NewEncoder(w).Encode(membershipapi.JoinResponse{}); err != nil {
+				t.Error(err)
+			}
 		}, want: []string{"1h0m", "ahead of", "timedatectl"}, final: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -110,7 +112,9 @@ func TestJoinSendsTheTokenAndTakesTheBundle(t *testing.T) {
 			w.WriteHeader(401)
 			return
 		}
-		json.NewEncoder(w).Encode(membershipapi.JoinResponse{Bundle: b, Cluster: peer.DefaultCluster(), KubernetesMinor: kubeversion.Built})
+		if err := json.NewEncoder(w).Encode(membershipapi.JoinResponse{Bundle: b, Cluster: peer.DefaultCluster(), KubernetesMinor: kubeversion.Built}); err != nil {
+			t.Error(err)
+		}
 	})
 	r, err := newJoinClient(tok, host).ask(context.Background(), membershipapi.JoinRequest{Name: "b"})
 	if err != nil {

@@ -28,9 +28,8 @@ type ban struct {
 }
 
 var (
-	kubernetes    = []string{"k8s.io/...", "sigs.k8s.io/..."}
-	serverModules = []string{"k8s.io/apiserver/...", "k8s.io/kubernetes/...", "go.etcd.io/...", "github.com/hashicorp/raft/..."}
-	serviceModes  = []string{"dataplane/iptables", "dataplane/ipvs", "dataplane/nftables"}
+	kubernetes   = []string{"k8s.io/...", "sigs.k8s.io/..."}
+	serviceModes = []string{"dataplane/iptables", "dataplane/ipvs", "dataplane/nftables"}
 )
 
 var bans = []ban{
