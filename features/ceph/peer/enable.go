@@ -59,19 +59,26 @@ func (m *Manager) checkEnable(ctx context.Context, nodes []string) (Change, erro
 		}
 		hosts = append(hosts, h)
 	}
-	change, minRelease := Change{FSID: c.FSID, NewCluster: isNew}, oldestRelease
-	switch {
-	case isNew:
-		change.FSID = string(uuid.NewUUID())
-	case c.awaitsFirstQuorum():
-		err = c.checkFirstMonitors(hosts)
-	default:
-		minRelease, err = c.minRelease(ctx)
+	if isNew {
+		change := Change{FSID: string(uuid.NewUUID()), NewCluster: true}
+		return change, preflightError(monitorProblems(hosts, change.FSID, oldestRelease))
 	}
+	return Change{FSID: c.FSID}, c.checkMonitorHosts(ctx, hosts)
+}
+
+// checkMonitorHosts returns an error unless the hosts can run the monitors of an existing Ceph cluster.
+func (c connection) checkMonitorHosts(ctx context.Context, hosts []host) error {
+	if c.awaitsFirstQuorum() {
+		if err := c.checkFirstMonitors(hosts); err != nil {
+			return err
+		}
+		return preflightError(monitorProblems(hosts, c.FSID, oldestRelease))
+	}
+	minRelease, err := c.minRelease(ctx)
 	if err != nil {
-		return Change{}, err
+		return err
 	}
-	return change, preflightError(monitorProblems(hosts, change.FSID, minRelease))
+	return preflightError(monitorProblems(hosts, c.FSID, minRelease))
 }
 
 // checkFirstMonitors returns an error unless the hosts are those with which the setup has begun.
