@@ -97,7 +97,7 @@ func TestBackupRestore_NewPVCHasTheAccessModesOfItsClass(t *testing.T) {
 	} {
 		client := fake.NewClientset(class("shared", cephapi.Driver), class("replicated", cephapi.Driver), class("local", disks.Driver), class("nfs", "nfs"))
 		source := sitebackup.Volume{StorageClass: "shared", AccessModes: []string{"ReadWriteMany"}, Block: c.block}
-		claim, err := (&volumeRestore{client: client, storageClass: c.class}).newClaim(t.Context(), source, sitebackup.Claim{Namespace: "shop", Name: "data"})
+		claim, err := (&volumeRestore{client: client, storageClass: c.class}).newClaim(t.Context(), source, metav1.ObjectMeta{Namespace: "shop", Name: "data"})
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(claim.Spec.AccessModes)

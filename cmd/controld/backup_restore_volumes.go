@@ -64,7 +64,7 @@ func (r *volumeRestore) run(c *cobra.Command, f *flags, set string) (err error) 
 	}
 	r.announceOtherSets(c)
 	if r.from != "" {
-		err = r.restoreClaim(c)
+		err = r.restoreClaim(c, f)
 	} else {
 		err = r.restoreNamespace(c, f)
 	}
@@ -108,7 +108,7 @@ func (r *volumeRestore) start(ctx context.Context, targets ...sitebackup.Restore
 	return nil
 }
 
-func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
+func (r *volumeRestore) restoreClaim(c *cobra.Command, f *flags) error {
 	ctx, namespace := c.Context(), r.objects.source.namespace
 	source, err := restoreclaim.SavedVolume(r.set.Set, sitebackup.Claim{Namespace: namespace, Name: r.from})
 	if err != nil {
@@ -130,7 +130,7 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command) error {
 	claim, err := claims.Get(ctx, target.To.Name, metav1.GetOptions{})
 	isNew := apierrors.IsNotFound(err)
 	if isNew {
-		claim, err = r.newClaim(ctx, source, target.To)
+		claim, err = r.newClaim(ctx, source, r.claimMetadata(c, f, target))
 	} else if err == nil {
 		err = restoreclaim.CheckTarget(claim, source)
 	}
@@ -173,8 +173,32 @@ func parseVolumeSize(text string) (int64, error) {
 	return size.Value(), nil
 }
 
+// claimMetadata returns the metadata of the PVC to create. Under its old name, it has its saved labels and annotations, by
+// which an application or a Helm release recognizes it. A damaged snapshot must not prevent the restore of the data.
+func (r *volumeRestore) claimMetadata(c *cobra.Command, f *flags, target sitebackup.RestoreTarget) metav1.ObjectMeta {
+	metadata := metav1.ObjectMeta{Namespace: target.To.Namespace, Name: target.To.Name}
+	if target.To != target.From {
+		return metadata
+	}
+	source := r.objects.source
+	source.discardSecrets = true
+	read := func(snapshot namespacerestore.Source) error {
+		saved, err := namespacerestore.ReadSnapshot(c.Context(), snapshot, source.namespace)
+		if err != nil {
+			return err
+		}
+		metadata.Labels, metadata.Annotations = saved.ClaimMetadata(metadata.Name)
+		return nil
+	}
+	if err := r.withSetSnapshot(c, f, func(path string) error { return source.withSnapshot(c, f, path, read) }); err != nil {
+		c.PrintErrf("warning: PVC %s gets none of its saved labels and annotations, because the set's snapshot cannot be read: %v\n",
+			target.To.Key(), err)
+	}
+	return metadata
+}
+
 // newClaim returns the PVC to create, after a server-side dry run.
-func (r *volumeRestore) newClaim(ctx context.Context, source sitebackup.Volume, to sitebackup.Claim) (*corev1.PersistentVolumeClaim, error) {
+func (r *volumeRestore) newClaim(ctx context.Context, source sitebackup.Volume, metadata metav1.ObjectMeta) (*corev1.PersistentVolumeClaim, error) {
 	className := cmp.Or(r.storageClass, source.StorageClass, "local")
 	class, err := r.client.StorageV1().StorageClasses().Get(ctx, className, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -188,7 +212,7 @@ func (r *volumeRestore) newClaim(ctx context.Context, source sitebackup.Volume, 
 		return nil, fmt.Errorf("the StorageClass %s has no raw block volumes: choose another with --storage-class", className)
 	}
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: to.Namespace, Name: to.Name},
+		ObjectMeta: metadata,
 		Spec:       corev1.PersistentVolumeClaimSpec{StorageClassName: &className, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}},
 	}
 	claim.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(source.CapacityBytes, resource.BinarySI)}
@@ -204,14 +228,15 @@ func (r *volumeRestore) newClaim(ctx context.Context, source sitebackup.Volume, 
 	if source.Block {
 		claim.Spec.VolumeMode = new(corev1.PersistentVolumeBlock)
 	}
-	_, err = r.client.CoreV1().PersistentVolumeClaims(to.Namespace).Create(ctx, claim, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+	_, err = r.client.CoreV1().PersistentVolumeClaims(claim.Namespace).Create(ctx, claim, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w: create it, or leave out --pvc to restore the whole namespace", err)
 	}
 	return claim, err
 }
 
-func (r *volumeRestore) restoreNamespace(c *cobra.Command, f *flags) error {
+// withSetSnapshot keeps the set's snapshot in a file while use runs.
+func (r *volumeRestore) withSetSnapshot(c *cobra.Command, f *flags, use func(path string) error) error {
 	cfg, err := f.load()
 	if err != nil {
 		return err
@@ -225,6 +250,10 @@ func (r *volumeRestore) restoreNamespace(c *cobra.Command, f *flags) error {
 	if err != nil {
 		return err
 	}
+	return use(snapshot)
+}
+
+func (r *volumeRestore) restoreNamespace(c *cobra.Command, f *flags) error {
 	var targets []sitebackup.RestoreTarget
 	r.objects.amendPlan = func(plan *namespacerestore.Plan, saved, live *namespacerestore.State) (err error) {
 		targets, err = plan.UseBackup(r.set.Set, saved, live, r.objects.options)
@@ -240,7 +269,7 @@ func (r *volumeRestore) restoreNamespace(c *cobra.Command, f *flags) error {
 		}
 		return plan.SetRestores(r.started, r.node)
 	}
-	return r.objects.run(c, f, snapshot)
+	return r.withSetSnapshot(c, f, func(path string) error { return r.objects.run(c, f, path) })
 }
 
 func (r *volumeRestore) dumpSnapshot(ctx context.Context, w io.Writer) error {

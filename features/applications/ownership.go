@@ -78,7 +78,9 @@ func notOwnedError(application string, objects []Ref) error {
 	for i, ref := range objects {
 		names[i] = ref.String()
 	}
-	return fmt.Errorf("not overwriting objects that exist and belong to no application: %.1500s\ndelete or rename them; or, to let the application change and later delete them, annotate each, as in `%s %s=%s`",
+	return fmt.Errorf("not overwriting objects that exist and belong to no application: %.1500s\n"+
+		"to let the application change and later delete them, annotate each, as in `%s %s=%s`; "+
+		"or else rename them in the application, or delete them with their data",
 		strings.Join(names, ", "), command, Annotation, application)
 }
 

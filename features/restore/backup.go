@@ -140,3 +140,15 @@ func (s *Step) setRestoreSource(token, node string) (err error) {
 	s.toCreate.Object, err = runtime.DefaultUnstructuredConverter.ToUnstructured(claim)
 	return err
 }
+
+// ClaimMetadata returns the labels and annotations of a saved PVC, without those that belong to its volume or its class.
+func (s *State) ClaimMetadata(name string) (labels, annotations map[string]string) {
+	saved := s.objects[Ref{kindClaim, name}]
+	if saved == nil {
+		return nil, nil
+	}
+	claim := manifest(saved)
+	annotations = claim.GetAnnotations()
+	delete(annotations, corev1.BetaStorageClassAnnotation)
+	return claim.GetLabels(), annotations
+}

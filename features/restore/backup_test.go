@@ -92,3 +92,12 @@ func TestUseBackup_WarnsAboutMissingVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestClaimMetadata_OmitsTheVolumeAndTheClass(t *testing.T) {
+	saved := stateOf(t, shop, `{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, labels: {tier: gold}, annotations: {
+		tripod.dev/application: shop, volume.kubernetes.io/selected-node: a, volume.beta.kubernetes.io/storage-class: old}}}`)
+	labels, annotations := saved.ClaimMetadata("data")
+	if len(labels) != 1 || labels["tier"] != "gold" || len(annotations) != 1 || annotations["tripod.dev/application"] != "shop" {
+		t.Errorf("got the labels %v and the annotations %v, want only the tier and the application", labels, annotations)
+	}
+}

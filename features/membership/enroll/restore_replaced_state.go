@@ -132,6 +132,6 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 	printList("These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
 	printList("These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
 		"the current volumes. To keep that version, install it, or remove a newer application, on each peer\n"+
-		"that has it", reapplied)
+		"that has it. Installing it is a downgrade, which runs its Jobs and hooks again", reapplied)
 	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr)
 }

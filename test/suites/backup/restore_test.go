@@ -28,6 +28,22 @@ func (s site) restorePVC(t *testing.T, _ destination) {
 	s.awaitStatus(t, "the finished restore is not listed", func(got sb.Status) bool { return len(got.Restores) == 0 })
 }
 
+// restoreUnderOldName checks that a deleted PVC returns with its data, its labels and its annotations.
+func (s site) restoreUnderOldName(t *testing.T, _ destination) {
+	saved := s.writeRandom(t, 1)
+	s.backUp(t)
+	s.startReader(t, "copy")
+	s.operator.Run(t, restoreWriter+" --to copy --wait")
+	s.operator.Run(t, "kubectl label pvc copy tier=gold; kubectl annotate pvc copy owner=shop")
+	s.backUp(t)
+	s.operator.Run(t, "kubectl delete pod copy --now; kubectl delete pvc copy")
+
+	s.startReader(t, "copy")
+	s.operator.Run(t, "timeout 300 controld backup restore latest --yes -n default --pvc copy --wait")
+	s.operator.AwaitEqual(t, "kubectl logs copy", saved)
+	s.operator.AwaitEqual(t, "kubectl get pvc copy -o jsonpath={.metadata.labels.tier},{.metadata.annotations.owner}", "gold,shop")
+}
+
 // interruptRestore checks that only the restored PVC gets the data, and that its pod never sees a part of it.
 func (s site) interruptRestore(t *testing.T, _ destination) {
 	saved := s.writeRandom(t, slowMiB/2)

@@ -58,6 +58,7 @@ func TestBackup_RestoresVolumesAndSite(t *testing.T) {
 	stepWith(directory, "restic", s.readWithResticAlone)
 	faultSteps("directory", directory)
 	stepWith(directory, "namespace", s.restoreNamespace)
+	stepWith(directory, "old-name", s.restoreUnderOldName)
 	stepWith(directory, "hooks", s.runHooks)
 	stepWith(directory, "deletion", s.deleteDuringBackup)
 	stepWith(directory, "opt-out", s.optOut)
