@@ -80,14 +80,23 @@ spec:
 		}
 		return nil
 	})
+	// The container keeps restarting. Its logs count only if the same run was the last one after they were read.
+	lastRun := func() string {
+		return field("crash", ".status.containerStatuses[0].restartCount") + " " + field("crash", ".status.containerStatuses[0].state.waiting.reason")
+	}
+	var now, previous string
 	eventually(t, 2*time.Minute, "the other one crashed twice and waits", func() error {
-		state := field("crash", ".status.containerStatuses[0].restartCount") + " " + field("crash", ".status.containerStatuses[0].state.waiting.reason")
+		state := lastRun()
 		if !strings.HasSuffix(state, " CrashLoopBackOff") || strings.HasPrefix(state, "0") {
 			return fmt.Errorf("restarts, state: %s", state)
 		}
+		now, previous = kubectl(t, "-n", ns, "logs", "crash"), kubectl(t, "-n", ns, "logs", "-p", "crash")
+		if later := lastRun(); later != state {
+			return fmt.Errorf("the container restarted: %s, then %s", state, later)
+		}
 		return nil
 	})
-	if now, previous := kubectl(t, "-n", ns, "logs", "crash"), kubectl(t, "-n", ns, "logs", "-p", "crash"); now == "" || now != previous {
+	if now == "" || now != previous {
 		t.Errorf("the last run said %q, and logs -p shows %q", now, previous)
 	}
 }
