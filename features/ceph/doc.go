@@ -16,13 +16,19 @@
 // unused volume's files to a new namespace, in a second directory of the same subvolume, and then exchanges the directories. The
 // volume keeps its path, and its snapshots stay in the old namespace.
 //
-//  1. Migrate creates an empty directory, records the attempt below tripod/migrations, and then checks that the volume has no
-//     user. Grant creates its user, and a backup its record, before they look for attempts. So at least one sees the other.
-//  2. Migrate commits by moving the old files into that empty directory, and anyone aborts by removing it. The metadata
-//     server lets only one of the two succeed, so a deposed leader cannot commit late.
-//  3. Whoever finds the directory occupied gives the copy the volume's path. The old files are removed last.
+//  1. Migrate creates an empty directory as its permit, records the attempt below tripod/migrations, and then checks that the
+//     volume has no user. Grant creates its user before it looks for attempts, and removes their permits. So at least one sees
+//     the other.
+//  2. After the copy, Migrate creates a second empty directory, and then checks that it has its permit and that the volume
+//     has no capture. Grant and a new capture both remove that directory. After a capture, Migrate repeats this step.
+//  3. Migrate commits by moving the old files into that directory. The metadata server lets only the move or the removal
+//     succeed, so a deposed leader cannot commit late.
+//  4. Whoever finds the directory occupied gives the copy the volume's path. The old files are removed last. CephFS cannot
+//     exchange two directories in one step, and 0.2.0 does not know this one, so the caller must prevent a rollback meanwhile.
 //
 // The volume's record has no location from before the commit until after it, so every release asks the manager meanwhile.
+// The monitors have no conditional write, so a deposed leader can write the old location again. Each former namespace
+// therefore has a key of its own, which makes that location invalid.
 //
 // # Access
 //

@@ -28,6 +28,9 @@ const (
 // errSwitching means that a volume has no directory, because a migration was interrupted between its two renames.
 var errSwitching = errors.New("is being moved to another RADOS namespace")
 
+// errPostponed means that a switch has changed nothing, and can be repeated with the same copy.
+var errPostponed = errors.New("the switch was postponed")
+
 // migration is one attempt to move a volume.
 type migration struct {
 	Format int `json:"format"`
@@ -38,8 +41,10 @@ type migration struct {
 
 func (m migration) key() string { return migrationPrefix + m.volume + "/" + m.id }
 
+func (m migration) arguments() []string { return []string{m.volume, path.Base(m.From.Path), m.id} }
+
 func (m migration) run(ctx context.Context, s script, step string, args ...string) error {
-	if _, err := s.run(ctx, step, append([]string{m.volume, path.Base(m.From.Path), m.id}, args...)...); err != nil {
+	if _, err := s.run(ctx, step, append(m.arguments(), args...)...); err != nil {
 		return fmt.Errorf("migrate the volume %s, step %s: %w", m.volume, step, err)
 	}
 	return nil
@@ -73,23 +78,31 @@ func (f FileSystem) MigratingVolumes(ctx context.Context) (volumes []string, _ e
 	return volumes, nil
 }
 
+// MigrationHooks can each end a migration with an error. Both must verify that no peer runs Tripod 0.2.0, whose Grant aborts no
+// migration.
+type MigrationHooks struct {
+	BeforeCopy func(context.Context) error
+	// BeforeSwitch must also keep the peers from returning to 0.2.0 until SettleMigrations has succeeded, because that release
+	// cannot complete an interrupted switch. It can be called several times.
+	BeforeSwitch func(context.Context) error
+}
+
 // Migrate moves a volume's files to a new RADOS namespace. The caller must then call FinishMigrations, also after an error.
 //
-// It returns ErrInUse if the volume has an attachment or a capture, and fails if it gets one before the switch. It also fails
-// if allowed does, which it calls before the copy and before the switch. That must verify that no peer runs Tripod 0.2.0,
-// whose Grant aborts no migration.
-func (f FileSystem) Migrate(ctx context.Context, volume string, allowed func(context.Context) error) error {
-	if err := f.checkIdle(ctx, volume); err != nil {
-		return err
-	}
-	if err := allowed(ctx); err != nil {
-		return err
-	}
+// It returns ErrInUse if the volume has an attachment, and fails if it gets one before the switch. A capture only delays the switch.
+func (f FileSystem) Migrate(ctx context.Context, volume string, hooks MigrationHooks) error {
 	s, err := f.subvolume(ctx, volume)
 	if err != nil {
 		return err
 	}
+	// This comes first, so that nobody stops the volume's pods in vain.
 	if err := f.Client.checkRoom(ctx, s.Pool, s.UsedBytes); err != nil {
+		return err
+	}
+	if err := f.checkIdle(ctx, volume); err != nil {
+		return err
+	}
+	if err := hooks.BeforeCopy(ctx); err != nil {
 		return err
 	}
 	return f.withSession(ctx, volume, func(session string) error {
@@ -114,14 +127,18 @@ func (f FileSystem) Migrate(ctx context.Context, volume string, allowed func(con
 			}
 			return err
 		}
-		if err := allowed(ctx); err != nil {
-			return err
+		for {
+			if err := f.awaitCaptures(ctx, volume); err != nil {
+				return err
+			}
+			if err := f.switchToCopy(ctx, m, steps, hooks); !errors.Is(err, errPostponed) {
+				return err
+			}
 		}
-		return f.switchToCopy(ctx, m, steps)
 	})
 }
 
-// checkIdle returns ErrInUse unless no client can read or write a volume.
+// checkIdle returns ErrInUse unless no client can write to a volume.
 func (f FileSystem) checkIdle(ctx context.Context, volume string) error {
 	attachments, err := f.Client.Attachments(ctx)
 	if err != nil {
@@ -137,19 +154,38 @@ func (f FileSystem) checkIdle(ctx context.Context, volume string) error {
 		}
 		hasRevoked = true
 	}
-	captures, err := f.Client.CaptureRecords(ctx)
-	if err != nil {
-		return err
-	}
-	for _, capture := range captures {
-		if capture.Volume == volume {
-			return fmt.Errorf("%w by a backup", volumeError(volume, ErrInUse))
-		}
-	}
 	if !hasRevoked {
 		return nil
 	}
 	return f.Revoke(ctx, volume, func(a Attachment) bool { return attachments[a] }) // A revocation may have been interrupted.
+}
+
+func (f FileSystem) hasCapture(ctx context.Context, volume string) (bool, error) {
+	captures, err := f.Client.CaptureRecords(ctx)
+	if err != nil {
+		return false, err
+	}
+	for _, capture := range captures {
+		if capture.Volume == volume {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// awaitCaptures returns when a volume has no capture, or with ErrInUse when it gets an attachment.
+func (f FileSystem) awaitCaptures(ctx context.Context, volume string) error {
+	for {
+		if err := f.checkIdle(ctx, volume); err != nil {
+			return err
+		}
+		if captured, err := f.hasCapture(ctx, volume); err != nil || !captured {
+			return err
+		}
+		if !delay.Sleep(ctx, migrationCheckInterval) {
+			return ctx.Err()
+		}
+	}
 }
 
 func (f FileSystem) fillAndVerify(ctx context.Context, m migration, steps script) error {
@@ -176,8 +212,19 @@ func (f FileSystem) fillAndVerify(ctx context.Context, m migration, steps script
 	return nil
 }
 
-func (f FileSystem) switchToCopy(ctx context.Context, m migration, steps script) error {
-	if err := f.checkIdle(ctx, m.volume); err != nil {
+func (f FileSystem) switchToCopy(ctx context.Context, m migration, steps script, hooks MigrationHooks) error {
+	if err := m.run(ctx, steps, "prepare"); err != nil {
+		return err
+	}
+	// A later capture undoes that step.
+	captured, err := f.hasCapture(ctx, m.volume)
+	if err != nil {
+		return err
+	}
+	if captured {
+		return errPostponed
+	}
+	if err := hooks.BeforeSwitch(ctx); err != nil {
 		return err
 	}
 	record, err := f.Client.VolumeRecord(ctx, m.volume)
@@ -191,7 +238,14 @@ func (f FileSystem) switchToCopy(ctx context.Context, m migration, steps script)
 	// A leader that stops, as for a rollback, must not leave the volume without its directory.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), switchTimeout)
 	defer cancel()
-	return m.run(ctx, steps, "switch")
+	out, err := steps.run(ctx, "switch", m.arguments()...)
+	if err != nil {
+		return fmt.Errorf("migrate the volume %s, step switch: %w", m.volume, err)
+	}
+	if strings.TrimSpace(out) == "postponed" {
+		return errPostponed
+	}
+	return nil
 }
 
 // runOnEach runs a step for each of some attempts.
@@ -211,8 +265,8 @@ func (f FileSystem) runOnEach(ctx context.Context, attempts []migration, step st
 	return nil
 }
 
-// SettleMigrations aborts a volume's migrations, or completes the switch of one that has committed. Any peer may call it. After it,
-// the volume stays where it is for as long as it has the attachments and captures that it had before.
+// SettleMigrations postpones the switch of a volume's migrations, or completes one that has committed. Any peer may call it. After
+// it, the volume stays where it is for as long as it has the captures that it had before.
 func (f FileSystem) SettleMigrations(ctx context.Context, volume string) error {
 	if err := checkLocation(f.Name, volume); err != nil {
 		return err
@@ -226,7 +280,11 @@ func (f FileSystem) SettleMigrations(ctx context.Context, volume string) error {
 
 // keepAt returns an error unless a volume with a new attachment stays at the location to which that has access.
 func (f FileSystem) keepAt(ctx context.Context, volume string, granted Location) error {
-	if err := f.SettleMigrations(ctx, volume); err != nil {
+	attempts, err := f.migrations(ctx, volume)
+	if err != nil {
+		return err
+	}
+	if err := f.runOnEach(ctx, attempts, "abort"); err != nil {
 		return err
 	}
 	record, err := f.Client.VolumeRecord(ctx, volume)
@@ -234,7 +292,7 @@ func (f FileSystem) keepAt(ctx context.Context, volume string, granted Location)
 		return err
 	}
 	current := record.Location
-	if current == nil {
+	if current == nil || len(attempts) > 0 { // Only a finished migration makes the record's old location invalid.
 		at, err := f.Locate(ctx, volume)
 		if err != nil {
 			return err
@@ -247,7 +305,7 @@ func (f FileSystem) keepAt(ctx context.Context, volume string, granted Location)
 	return nil
 }
 
-// FinishMigrations settles a volume's migrations, updates its record, and removes the files that it no longer needs.
+// FinishMigrations aborts or completes a volume's migrations, updates its record, and removes the files that it no longer needs.
 func (f FileSystem) FinishMigrations(ctx context.Context, volume string) error {
 	if err := checkLocation(f.Name, volume); err != nil {
 		return err
@@ -256,11 +314,11 @@ func (f FileSystem) FinishMigrations(ctx context.Context, volume string) error {
 	if err != nil || len(attempts) == 0 {
 		return err
 	}
-	if err := f.runOnEach(ctx, attempts, "settle"); err != nil {
+	if err := f.runOnEach(ctx, attempts, "abort"); err != nil {
 		return err
 	}
 	// The volume may have been deleted after a rollback.
-	if err := f.RecordLocation(ctx, volume); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, errSwitching) {
+	if err := f.recordLocation(ctx, volume, attempts); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, errSwitching) {
 		return err
 	}
 	if err := f.runOnEach(ctx, attempts, "clean"); err != nil {
@@ -276,9 +334,23 @@ func (f FileSystem) FinishMigrations(ctx context.Context, volume string) error {
 
 // RecordLocation writes a volume's current location to its record. It also repeats an expansion that has missed the copy.
 func (f FileSystem) RecordLocation(ctx context.Context, volume string) error {
+	return f.recordLocation(ctx, volume, nil)
+}
+
+// recordLocation first records the namespaces that the volume has left in some attempts. A deposed leader's write of the old
+// location is then either overwritten here, or finds that record.
+func (f FileSystem) recordLocation(ctx context.Context, volume string, attempts []migration) error {
 	at, err := f.Locate(ctx, volume)
 	if err != nil {
 		return err
+	}
+	for _, m := range attempts {
+		if m.From.Namespace == at.Namespace {
+			continue
+		}
+		if err := writeRecord(ctx, f.Client, formerNamespaceKey(volume, m.From.Namespace), true); err != nil {
+			return err
+		}
 	}
 	record, err := f.Client.VolumeRecord(ctx, volume)
 	if err != nil {

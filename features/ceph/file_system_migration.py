@@ -2,6 +2,7 @@
 #
 # The step survey takes no arguments. All others take VOLUME DIRECTORY ID, and begin also takes the new namespace.
 POOL, NAMESPACE = b"ceph.dir.layout.pool", b"ceph.dir.layout.pool_namespace"
+PERMIT = b"tripod-permit-"
 
 
 class Attempt:
@@ -9,12 +10,12 @@ class Attempt:
         base = group + b"/" + volume + b"/"
         # Ceph takes any directory with a UUID for its name as a snapshot's data, so these have other names.
         self.data, self.old, self.new = base + directory, base + OLD + identity, base + NEW + identity
-        self.old_data = self.old + b"/" + directory
+        self.old_data, self.permit = self.old + b"/" + directory, base + PERMIT + identity
 
 
 def begin(mount, group, volume, directory, identity, namespace):
     attempt = Attempt(group, volume, directory, identity)
-    mount.call("mkdir", attempt.old, 0o700)
+    mount.call("mkdir", attempt.permit, 0o700)
     mount.call("mkdir", attempt.new, 0o700)
     mount.set_attribute(attempt.new, POOL, mount.attribute(attempt.data, POOL))
     mount.set_attribute(attempt.new, NAMESPACE, namespace)
@@ -47,14 +48,28 @@ def verify(mount, *names):
         stack += [(old + b"/" + name, new + b"/" + name) for name in entries]
 
 
+def prepare(mount, *names):
+    """Makes the commit possible. It looks for the permit last, and abort removes that first, so at least one sees the other."""
+    attempt = Attempt(*names)
+    with contextlib.suppress(FileExistsError):
+        mount.call("mkdir", attempt.old, 0o700)
+    mount.call("sync_fs")
+    if not mount.exists(attempt.permit):
+        settle(mount, *names)
+        raise OSError(errno.ECANCELED, "the volume was used during the copy")
+
+
 def switch(mount, *names):
     attempt = Attempt(*names)
-    mount.set_attribute(attempt.new, b"ceph.quota.max_bytes", b"%d" % quota(mount, attempt.data))
-    mount.call("sync_fs")
     try:
+        mount.set_attribute(attempt.new, b"ceph.quota.max_bytes", b"%d" % quota(mount, attempt.data))
+        mount.call("sync_fs")
         mount.call("rename", attempt.data, attempt.old_data)  # This is the commit.
     except FileNotFoundError:
-        raise OSError(errno.ECANCELED, "the volume was used during the copy")
+        if mount.exists(attempt.old):
+            raise
+        print("postponed")
+        return
     complete_switch(mount, attempt)
 
 
@@ -65,7 +80,7 @@ def complete_switch(mount, attempt):
 
 
 def settle(mount, *names):
-    """Aborts an attempt, or completes its switch if it has committed."""
+    """Undoes prepare, or completes the switch if it has committed."""
     attempt = Attempt(*names)
     try:
         mount.call("rmdir", attempt.old)
@@ -76,6 +91,14 @@ def settle(mount, *names):
             raise
         complete_switch(mount, attempt)
     mount.call("sync_fs")
+
+
+def abort(mount, *names):
+    """Is like settle, but also keeps prepare from succeeding again."""
+    with contextlib.suppress(FileNotFoundError):
+        mount.call("rmdir", Attempt(*names).permit)
+    mount.call("sync_fs")
+    settle(mount, *names)
 
 
 def remove_tree(mount, root):
@@ -93,7 +116,7 @@ def remove_tree(mount, root):
 
 def clean(mount, *names):
     """Removes the copy of an aborted attempt, or the old files of one that has switched."""
-    settle(mount, *names)
+    abort(mount, *names)
     attempt = Attempt(*names)
     remove_tree(mount, attempt.new)
     remove_tree(mount, attempt.old)
@@ -108,7 +131,7 @@ def namespaces(mount, base):
             path = base + b"/" + name
             if name.startswith(OLD):
                 found.update({name: namespace for namespace in namespaces(mount, path).values()})
-            elif not name.startswith(b"."):
+            elif not name.startswith((b".", PERMIT)):
                 found[name] = mount.attribute(path, NAMESPACE).decode()
     return found
 
@@ -127,4 +150,4 @@ def survey(mount, group):
     print(json.dumps(result))
 
 
-main(begin, fill, verify, switch, settle, clean, survey)
+main(begin, fill, verify, prepare, switch, settle, abort, clean, survey)

@@ -26,6 +26,11 @@ const migratedBytes = 1 << 30
 
 func alwaysAllowed(context.Context) error { return nil }
 
+// migrateWith calls beforeSwitch when only the two renames are left.
+func (m migrationTest) migrateWith(beforeSwitch func(context.Context) error) error {
+	return m.fs.Migrate(m.Context(), m.volume, ceph.MigrationHooks{BeforeCopy: alwaysAllowed, BeforeSwitch: beforeSwitch})
+}
+
 // migrationTest acts as a peer and a node of one volume.
 type migrationTest struct {
 	*testing.T
@@ -68,13 +73,17 @@ func (m migrationTest) use(f func(*fuseClient)) {
 func (m migrationTest) write(text string) { m.use(func(c *fuseClient) { must(m.T, c.write(text)) }) }
 func (m migrationTest) want(text string)  { m.use(func(c *fuseClient) { wantText(m.T, c, text) }) }
 
-func (m migrationTest) migrate() error { return m.fs.Migrate(m.Context(), m.volume, alwaysAllowed) }
+func (m migrationTest) migrate() error { return m.migrateWith(alwaysAllowed) }
 func (m migrationTest) finish()        { must(m.T, m.fs.FinishMigrations(m.Context(), m.volume)) }
 
 // migratePausing stops the leader after a step of the script, until meanwhile returns.
 func (m migrationTest) migratePausing(step string, meanwhile func()) error {
+	return m.pausing(step, m.migrate, meanwhile)
+}
+
+func (m migrationTest) pausing(step string, migrate func() error, meanwhile func()) error {
 	defer m.Setenv("PATH", os.Getenv("PATH"))
-	return interleave(m.T, "python3", step+" tripod/copies/"+m.volume+".partial-\"*\"", m.migrate, meanwhile)
+	return interleave(m.T, "python3", step+" tripod/copies/"+m.volume+".partial-\"*\"", migrate, meanwhile)
 }
 
 // inSubvolume calls f with the subvolume's own directory, which nodes cannot reach.
@@ -123,6 +132,7 @@ func TestMigration(t *testing.T) {
 	t.Run("IsolatesACloneAndKeepsItsSnapshots", func(t *testing.T) { testMigrationIsolates(newOldClone(t, c, "isolated")) })
 	t.Run("LosesToANodeOrANewLeader", func(t *testing.T) { testMigrationAborts(newOldClone(t, c, "aborted")) })
 	t.Run("AnyPeerCompletesTheSwitch", func(t *testing.T) { testInterruptedSwitch(newOldClone(t, c, "switched")) })
+	t.Run("OutlastsBackups", func(t *testing.T) { testMigrationOutlastsBackups(newOldClone(t, c, "saved")) })
 	t.Run("WaitsForUsersAndSpace", func(t *testing.T) { testMigrationWaits(newOldClone(t, c, "waiting")) })
 }
 
@@ -174,8 +184,9 @@ func testMigrationAborts(m migrationTest) {
 		meanwhile  func()
 	}{
 		{name: "a new leader during the copy", step: "fill", meanwhile: m.finish},
-		{name: "a new leader before the switch", step: "verify", meanwhile: m.finish},
-		{name: "a node that comes and goes before the switch", step: "verify", meanwhile: func() { m.write("second") }},
+		{name: "a new leader before the switch", step: "prepare", meanwhile: m.finish},
+		{name: "a node that comes and goes after the copy", step: "verify", meanwhile: func() { m.write("early") }},
+		{name: "a node that comes and goes before the switch", step: "prepare", meanwhile: func() { m.write("second") }},
 		{name: "a writer that aborts nothing", step: "fill", meanwhile: func() {
 			m.inSubvolume(func(dir string, _ []string) {
 				data := &fuseClient{dir: dir + "/" + path.Base(m.record().Location.Path)}
@@ -201,11 +212,8 @@ func testMigrationAborts(m migrationTest) {
 
 func testInterruptedSwitch(m migrationTest) {
 	m.write("text")
-	directory, calls, errDied := path.Base(m.record().Location.Path), 0, errors.New("the leader has died")
-	err := m.fs.Migrate(m.Context(), m.volume, func(context.Context) error {
-		if calls++; calls == 1 {
-			return nil
-		}
+	directory, errDied := path.Base(m.record().Location.Path), errors.New("the leader has died")
+	err := m.migrateWith(func(context.Context) error {
 		record := m.record()
 		record.Location = nil
 		must(m.T, m.fs.Client.WriteVolumeRecord(m.Context(), m.volume, record))
@@ -231,16 +239,60 @@ func testInterruptedSwitch(m migrationTest) {
 	}
 }
 
+func testMigrationOutlastsBackups(m migrationTest) {
+	ctx, capture := m.Context(), ceph.Snapshot{Volume: m.volume, Name: "backup-saved"}
+	m.write("text")
+	before := *m.record().Location
+	beginBackup := func() error {
+		if err := m.fs.Client.WriteCaptureRecord(ctx, capture.Name, ceph.CaptureRecord{Volume: m.volume}); err != nil {
+			return err
+		}
+		return m.fs.SettleMigrations(ctx, m.volume)
+	}
+	finishBackup := func() {
+		must(m.T, m.fs.CreateSnapshot(ctx, capture))
+		reader, _ := readCapture(m.T, m.fs, capture)
+		wantText(m.T, reader, "text")
+		reader.close()
+		if at, err := m.fs.Locate(ctx, m.volume); at != before || err != nil {
+			m.Errorf("got the location %+v and error %v during a backup, want %+v", at, err, before)
+		}
+		must(m.T, m.fs.DeleteCapture(ctx, capture))
+		must(m.T, m.fs.Client.DeleteCaptureRecord(ctx, capture.Name))
+	}
+	// The backup begins at the last moment.
+	switches := 0
+	migrate := func() error {
+		return m.migrateWith(func(context.Context) error {
+			if switches++; switches > 1 {
+				return nil
+			}
+			return beginBackup()
+		})
+	}
+	must(m.T, m.pausing("switch", migrate, finishBackup))
+	m.finish()
+	m.want("text")
+	m.wantNoLeftovers()
+	if after := *m.record().Location; after == before || switches != 2 {
+		m.Errorf("got the location %+v after %d switches, want a new one after 2", after, switches)
+	}
+
+	// The other backup begins during the copy.
+	must(m.T, m.migratePausing("fill", func() {
+		before = *m.record().Location
+		must(m.T, beginBackup())
+		finishBackup()
+	}))
+	m.finish()
+	m.want("text")
+}
+
 func testMigrationWaits(m migrationTest) {
-	ctx := m.Context()
 	m.use(func(c *fuseClient) {
 		wantError(m.T, "with an attachment", m.migrate(), ceph.ErrInUse)
 		must(m.T, c.write("text"))
 	})
-	must(m.T, m.fs.Client.WriteCaptureRecord(ctx, "backup-waiting", ceph.CaptureRecord{Volume: m.volume}))
-	wantError(m.T, "with a capture", m.migrate(), ceph.ErrInUse)
-	must(m.T, m.fs.Client.DeleteCaptureRecord(ctx, "backup-waiting"))
-
 	m.use(func(c *fuseClient) { must(m.T, os.Truncate(c.dir+"/text", migratedBytes-mib)) })
 	poll.Until(m.T, cephtest.Timeout, "Ceph has counted the file", func() bool {
 		info := m.cluster.Run(m.T, "ceph", "fs", "subvolume", "info", m.fs.Name, m.volume, "tripod")
@@ -249,9 +301,11 @@ func testMigrationWaits(m migrationTest) {
 	pool := m.record().Location.Pool
 	m.cluster.Run(m.T, "ceph", "osd", "pool", "set-quota", pool, "max_bytes", strconv.Itoa(migratedBytes))
 	defer m.cluster.Run(m.T, "ceph", "osd", "pool", "set-quota", pool, "max_bytes", "0")
-	if err := m.migrate(); err == nil || !strings.Contains(err.Error(), "too little free space") {
-		m.Errorf("got %v, want a refusal for lack of space", err)
-	}
+	m.use(func(*fuseClient) {
+		if err := m.migrate(); err == nil || !strings.Contains(err.Error(), "too little free space") {
+			m.Errorf("got %v, want a refusal for lack of space before the pods are stopped", err)
+		}
+	})
 	m.wantNoLeftovers()
 }
 

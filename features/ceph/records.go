@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,8 +33,10 @@ type VolumeRecord struct {
 	Claim   string `json:"claim,omitempty"`
 	// ClonedFrom names the volume that has a snapshot for this one, until the copy is complete.
 	ClonedFrom string `json:"clonedFrom,omitempty"`
-	// Location is set for a complete volume of a FileSystem.
+	// Location saves a call to the manager for a complete volume of a FileSystem. It can be missing after a migration.
 	Location *Location `json:"location,omitempty"`
+	// FormerNamespaces has the RADOS namespaces that the volume has left.
+	FormerNamespaces []string `json:"-"`
 	// Used means that the volume may hold data.
 	Used bool `json:"-"`
 	// Restored means that a restore from a backup has filled the volume. It implies Used.
@@ -91,13 +94,34 @@ func writeRecord[T any](ctx context.Context, c Client, key string, record T) err
 	return nil
 }
 
-// VolumeRecords returns the records of the volumes whose names begin with start.
+// formerNamespaceKey is written once and never changes, so a deposed leader cannot undo it. Its suffix hides it from 0.2.0.
+func formerNamespaceKey(volume, namespace string) string {
+	return volumePrefix + volume + "/" + namespace + usedSuffix
+}
+
+// formerNamespaces returns the namespaces that the keys of formerNamespaceKey name, by volume.
+func formerNamespaces(keys map[string]string) map[string][]string {
+	former := map[string][]string{}
+	for key := range keys {
+		if parts := strings.Split(strings.TrimPrefix(key, volumePrefix), "/"); len(parts) == 3 {
+			former[parts[0]] = append(former[parts[0]], parts[1])
+		}
+	}
+	return former
+}
+
+// VolumeRecords returns the records of the volumes whose names begin with start. It omits a location that a volume has left.
 func (c Client) VolumeRecords(ctx context.Context, start string) (map[string]VolumeRecord, error) {
 	records, keys, err := readRecords[VolumeRecord](ctx, c, volumePrefix, start)
 	if err != nil {
 		return nil, err
 	}
+	former := formerNamespaces(keys)
 	for name, record := range records {
+		record.FormerNamespaces = former[name]
+		if record.Location != nil && slices.Contains(record.FormerNamespaces, record.Location.Namespace) {
+			record.Location = nil
+		}
 		_, record.Used = keys[volumePrefix+name+usedSuffix]
 		record.Restored = keys[volumePrefix+name+usedSuffix] == strconv.Quote(usedByRestore)
 		records[name] = record
@@ -118,13 +142,30 @@ func (c Client) VolumeRecord(ctx context.Context, volume string) (VolumeRecord, 
 	return record, nil
 }
 
-// WriteVolumeRecord writes everything but Used and Restored.
+// WriteVolumeRecord writes everything but Used, Restored and FormerNamespaces.
 func (c Client) WriteVolumeRecord(ctx context.Context, volume string, record VolumeRecord) error {
 	if err := checkName("volume", volume); err != nil {
 		return err
 	}
 	record.Format = recordFormat
+	if err := writeRecord(ctx, c, volumePrefix+volume, record); err != nil || record.Location == nil {
+		return err
+	}
+	// The volume may have moved since the caller read its location, which 0.2.0 would trust after a rollback.
+	former, err := c.formerNamespacesOf(ctx, volume)
+	if err != nil || !slices.Contains(former, record.Location.Namespace) {
+		return err
+	}
+	record.Location = nil
 	return writeRecord(ctx, c, volumePrefix+volume, record)
+}
+
+func (c Client) formerNamespacesOf(ctx context.Context, volume string) ([]string, error) {
+	keys, err := c.dumpKeys(ctx, volumePrefix+volume+"/")
+	if err != nil {
+		return nil, fmt.Errorf("read %s in Ceph: %w", volumePrefix+volume, err)
+	}
+	return formerNamespaces(keys)[volume], nil
 }
 
 // MarkUsed sets Used in a volume's record.
@@ -139,6 +180,15 @@ func (c Client) MarkRestored(ctx context.Context, volume string) error {
 
 // DeleteVolumeRecord deletes a volume's record if it exists.
 func (c Client) DeleteVolumeRecord(ctx context.Context, volume string) error {
+	former, err := c.formerNamespacesOf(ctx, volume)
+	if err != nil {
+		return err
+	}
+	for _, namespace := range former {
+		if err := c.ceph(ctx, "config-key", "rm", formerNamespaceKey(volume, namespace)); err != nil {
+			return err
+		}
+	}
 	if err := c.ceph(ctx, "config-key", "rm", volumePrefix+volume+usedSuffix); err != nil {
 		return err
 	}

@@ -24,14 +24,15 @@ const (
 // These continue a warning about an exposed volume.
 const (
 	stateWaiting = "the leader will copy it to a namespace of its own"
-	stateCopying = "the leader is copying it to a namespace of its own, and starts again if a pod or a backup uses it meanwhile"
+	stateCopying = "the leader is copying it to a namespace of its own, and starts again if a pod uses it meanwhile"
 	stateInUse   = "the leader copies it to a namespace of its own when it is unused: stop its pods once, until this warning ends"
 )
 
 // isolator migrates the shared volumes that have the RADOS namespace of another, one at a time.
 type isolator struct {
 	provisioner *Provisioner
-	// allowed is the argument of FileSystem.Migrate.
+	rollback    *rollbackGuard
+	// allowed returns an error if a peer may run 0.2.0.
 	allowed  func(context.Context) error
 	failures map[string]migrationFailure
 }
@@ -43,7 +44,7 @@ type migrationFailure struct {
 
 // isolateVolumes runs until ctx ends.
 func (a attacher) isolateVolumes(ctx context.Context) {
-	i := isolator{provisioner: a.Provisioner, allowed: a.checkMayMigrate, failures: map[string]migrationFailure{}}
+	i := isolator{provisioner: a.Provisioner, rollback: a.rollback, allowed: a.checkMayMigrate, failures: map[string]migrationFailure{}}
 	for failures := 0; ; {
 		isolated, err := a.isolateIfOwner(ctx, i)
 		if err == nil {
@@ -64,14 +65,18 @@ func (a attacher) isolateVolumes(ctx context.Context) {
 func (a attacher) isolateIfOwner(ctx context.Context, i isolator) (isolated bool, _ error) {
 	c, err := a.connection()
 	if errors.Is(err, errNotConnected) {
-		return false, nil
+		return false, i.rollback.releaseAll(ctx)
 	}
 	if err != nil || c.FileSystem == "" || c.MonitorKey != "" {
 		return false, err
 	}
 	c.callTimeout = attacherTimeout
-	if owns, err := a.ownsCeph(ctx, c); err != nil || !owns {
+	owns, err := a.ownsCeph(ctx, c)
+	if err != nil {
 		return false, err
+	}
+	if !owns {
+		return false, i.rollback.releaseAll(ctx)
 	}
 	return i.run(ctx, c)
 }
@@ -122,10 +127,14 @@ func (i isolator) finishInterrupted(ctx context.Context, c connection) (unfinish
 	if err != nil {
 		return nil, err
 	}
+	switching, err := i.rollback.volumes()
+	if err != nil {
+		return nil, err
+	}
 	unfinished = map[string]bool{}
 	var failures []error
-	for _, volume := range volumes {
-		err := i.provisioner.runIfIdle(ctx, volume, func(ctx context.Context) error { return c.fileSystem().FinishMigrations(ctx, volume) })
+	for _, volume := range slices.Compact(slices.Concat(switching, volumes)) { // Those volumes may have no directory.
+		err := i.provisioner.runIfIdle(ctx, volume, func(ctx context.Context) error { return i.finish(ctx, c, volume) })
 		if err != nil {
 			unfinished[volume], failures = true, append(failures, err)
 		}
@@ -133,7 +142,15 @@ func (i isolator) finishInterrupted(ctx context.Context, c connection) (unfinish
 	return unfinished, errors.Join(failures...)
 }
 
-// findExposed also corrects a record to which a deposed leader has written a volume's old location.
+// finish allows a rollback before it removes the old files, which can take long.
+func (i isolator) finish(ctx context.Context, c connection, volume string) error {
+	if err := i.rollback.release(ctx, volume, func() error { return c.fileSystem().SettleMigrations(ctx, volume) }); err != nil {
+		return err
+	}
+	return c.fileSystem().FinishMigrations(ctx, volume)
+}
+
+// findExposed also restores a location that a deposed leader has overwritten, so that attachments need no manager again.
 func (i isolator) findExposed(ctx context.Context, c connection) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
@@ -146,8 +163,7 @@ func (i isolator) findExposed(ctx context.Context, c connection) ([]string, erro
 		return nil, err
 	}
 	for volume, record := range records {
-		current := survey[volume].Current
-		if record.Location == nil || current == "" || record.Location.Namespace == current {
+		if record.Location != nil || len(record.FormerNamespaces) == 0 || survey[volume].Current == "" {
 			continue
 		}
 		err := i.provisioner.runIfIdle(ctx, volume, func(ctx context.Context) error { return c.fileSystem().RecordLocation(ctx, volume) })
@@ -183,16 +199,24 @@ func (i isolator) migrate(ctx context.Context, c connection, volume string, stat
 }
 
 func (i isolator) attempt(ctx context.Context, c connection, volume string, states map[string]string) error {
-	allowed := func(ctx context.Context) error {
-		if err := i.allowed(ctx); err != nil {
-			return err
-		}
-		states[volume] = stateCopying
-		return publishStates(ctx, c, states)
+	hooks := ceph.MigrationHooks{
+		BeforeCopy: func(ctx context.Context) error {
+			if err := i.allowed(ctx); err != nil {
+				return err
+			}
+			states[volume] = stateCopying
+			return publishStates(ctx, c, states)
+		},
+		BeforeSwitch: func(ctx context.Context) error {
+			if err := i.rollback.hold(ctx, volume); err != nil {
+				return err
+			}
+			return i.allowed(ctx)
+		},
 	}
 	return i.provisioner.runIfIdle(ctx, volume, func(ctx context.Context) error {
-		err := c.fileSystem().Migrate(ctx, volume, allowed)
-		return errors.Join(err, c.fileSystem().FinishMigrations(ctx, volume))
+		err := c.fileSystem().Migrate(ctx, volume, hooks)
+		return errors.Join(err, i.finish(ctx, c, volume))
 	})
 }
 

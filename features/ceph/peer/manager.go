@@ -31,11 +31,12 @@ type Manager struct {
 	// monitorsAnswered is what the last health check found. Only monitorHealth uses it.
 	monitorsAnswered bool
 	jobs             jobVolumes
+	rollback         *rollbackGuard
 }
 
 // New returns a Manager. It starts nothing.
 func New(local *feature.Peer, secrets *secretstore.Store) *Manager {
-	m := &Manager{Peer: local, secrets: secrets}
+	m := &Manager{Peer: local, secrets: secrets, rollback: &rollbackGuard{Peer: local}}
 	m.Changes = ChangeStore{Records: local.Records, Operations: local.Operations, ClusterID: func() uint64 { return local.Raft.ClusterID() }}
 	m.Provisioner = &Provisioner{manager: m, deleteCallTimeout: changeWait, changes: map[string]*change{}}
 	return m
@@ -44,7 +45,7 @@ func New(local *feature.Peer, secrets *secretstore.Store) *Manager {
 // Feature serves the operator and the nodes.
 func (m *Manager) Feature() feature.Feature {
 	return feature.Feature{
-		Tasks:       []feature.Task{{Name: "Ceph health", Run: m.monitorHealth}},
+		Tasks:       []feature.Task{{Name: "Ceph health", Run: m.monitorHealth}, {Name: "Ceph rollback guard", Run: m.rollback.run}},
 		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("ceph", m.lead), feature.ReadyAtOnce("ceph-changes", m.leadChanges)},
 		Operations:  feature.Operations{operation.StorageChange: m.Changes.Unfinished},
 		Routes: []hostapi.Handler{

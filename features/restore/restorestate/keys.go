@@ -47,6 +47,7 @@ var keyRules = []keyRule{
 	{"/tripod/fencing/lease-time", preferCurrent, "fencing settings"},
 	{"/tripod/dns", preferCurrent, "DNS settings"},
 	{"/tripod/ceph/", preferCurrent, "the connection to Ceph"},
+	{"/tripod/storage/switches/", preferCurrent, "unfinished moves of shared volumes"},
 	{"/tripod/backup/passwords/", preferCurrent, "passwords of backup destinations"},
 	{"/tripod/supply/", preferCurrent, "packages and images in the supply"},
 
