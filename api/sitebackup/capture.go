@@ -53,6 +53,8 @@ type CaptureRequest struct {
 type CaptureVolume struct {
 	Handle string `json:"handle"`
 	Live   bool   `json:"live,omitempty"`
+	// Copy asks for a copy of the snapshot, because the node was denied files in an earlier one. Only CephFS needs that.
+	Copy bool `json:"copy,omitempty"`
 }
 
 // FillRequest names the volume to fill.

@@ -17,6 +17,8 @@ type CaptureRecord struct {
 	Format int    `json:"format"`
 	Pool   string `json:"pool"`
 	Volume string `json:"volume"`
+	// Copied is set before CopyCapture is called.
+	Copied bool `json:"copied,omitempty"`
 }
 
 // CaptureRecords returns the records of all captures by the names of their snapshots.
@@ -91,6 +93,32 @@ func (f FileSystem) GrantCapture(ctx context.Context, volume string, a Attachmen
 	user, err := f.Client.createUser(ctx, a, "allow r fsname="+f.Name, "mds", fmt.Sprintf("allow r fsname=%s path=%q", f.Name, at.Path),
 		"osd", fmt.Sprintf("allow r pool=%q namespace=%q", at.Pool, at.Namespace))
 	return Access{Client: user, Path: at.Path}, err
+}
+
+// CopyCapture copies a capture to a subvolume that has the capture's name. GrantCapture accepts that name in place of the volume's.
+//
+// Up to Ceph 17, a user that is limited to a path is denied the files of a snapshot whose directory has since been deleted (Ceph's
+// bug 66828). The right to those files would include the deleted directories of all volumes. Nothing is deleted in the copy.
+func (f FileSystem) CopyCapture(ctx context.Context, s Snapshot) error {
+	source, err := f.subvolume(ctx, s.Volume)
+	if err != nil {
+		return err
+	}
+	if err := f.Client.checkRoom(ctx, source.Pool, source.UsedBytes); err != nil {
+		return err
+	}
+	if err := f.copySnapshot(ctx, s, s.Name, max(source.UsedBytes, 1)); err != nil {
+		return err
+	}
+	return f.CreateSnapshot(ctx, Snapshot{Volume: s.Name, Name: s.Name})
+}
+
+// DeleteCaptureCopy deletes a capture's copy, finished or not. Call it after DeleteCapture, when no copy can finish anymore.
+func (f FileSystem) DeleteCaptureCopy(ctx context.Context, name string) error {
+	if err := f.DeleteSnapshot(ctx, Snapshot{Volume: name, Name: name}); err != nil {
+		return err
+	}
+	return f.Delete(ctx, name)
 }
 
 // CapturePattern matches a capture's directory below the mount point of a FileSystem's volume. The snapshot belongs to the

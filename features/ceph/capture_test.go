@@ -115,3 +115,29 @@ func testCaptureOfDeletedDirectory(t *testing.T, c *cephtest.Cluster) {
 		}
 	}
 }
+
+func testCopiedCapture(t *testing.T, c *cephtest.Cluster) {
+	ctx, volumes, s := t.Context(), c.FileSystem, ceph.Snapshot{Volume: "churning", Name: "backup-churning"}
+	must(t, volumes.Create(ctx, s.Volume, 16*mib, nil))
+	pod := attach(t, volumes, attachment(s.Volume, "node1")).(*fuseClient)
+	dirs := []string{"before", "before/b", "after", "after/b/c"}
+	for _, dir := range dirs {
+		must(t, os.MkdirAll(pod.dir+"/"+dir, 0o755))
+		must(t, (&fuseClient{dir: pod.dir + "/" + dir}).write(dir))
+	}
+	must(t, volumes.CreateSnapshot(ctx, s))
+	must(t, os.RemoveAll(pod.dir+"/before"))
+	must(t, volumes.CopyCapture(ctx, s))
+	reader, _ := readCapture(t, volumes, ceph.Snapshot{Volume: s.Name, Name: s.Name})
+	must(t, os.RemoveAll(pod.dir+"/after"))
+	for _, dir := range dirs {
+		wantText(t, &fuseClient{dir: reader.(snapshotReader).snapshotDir + "/" + dir}, dir)
+	}
+
+	reader.close()
+	must(t, volumes.DeleteCapture(ctx, s))
+	twice(t, func() error { return volumes.DeleteCaptureCopy(ctx, s.Name) })
+	if got := c.Run(t, "ceph", "fs", "subvolume", "ls", volumes.Name, "tripod"); strings.Contains(got, s.Name) {
+		t.Errorf("got the subvolumes %s, want no copy", got)
+	}
+}

@@ -50,6 +50,7 @@ func TestCluster(t *testing.T) {
 	t.Run("CanceledCopyLeavesNoSession", func(t *testing.T) { testCanceledCopy(t, c) })
 	t.Run("AbandonedCopyIsRemoved", func(t *testing.T) { testAbandonedCopy(t, c) })
 	t.Run("DeletedDirectoryIsNeverMissingFromACapture", func(t *testing.T) { testCaptureOfDeletedDirectory(t, c) })
+	t.Run("CopyOfACaptureHasItsDeletedDirectories", func(t *testing.T) { testCopiedCapture(t, c) })
 	t.Run("EvictedManagerIsRestarted", func(t *testing.T) { testEvictedManager(t, c) })
 	t.Run("SettingsAreAppliedOnce", func(t *testing.T) { testSettings(t, c) })
 	t.Run("InterruptedRemovalIsFinished", func(t *testing.T) { testInterruptedRemoval(t, c) })

@@ -106,8 +106,8 @@ type jobVolume struct {
 }
 
 // open attaches what the leader has prepared for a volume of the job.
-func (d backupDriver) open(ctx context.Context, handle string, options ...string) (v jobVolume, err error) {
-	pool, volume, err := cephapi.ParseHandle(handle)
+func (d backupDriver) open(ctx context.Context, request cephapi.JobAttachRequest, options ...string) (v jobVolume, err error) {
+	pool, volume, err := cephapi.ParseHandle(request.Handle)
 	if err != nil {
 		return v, err
 	}
@@ -138,7 +138,8 @@ func (d backupDriver) open(ctx context.Context, handle string, options ...string
 	if v.attachment, err = d.begin(pool, volume, target); err != nil {
 		return v, err
 	}
-	access, err := hostapi.Call(ctx, d.leader, cephapi.JobAttachRoute, cephapi.AttachRequest{Handle: handle, ID: v.ID})
+	request.ID = v.ID
+	access, err := d.awaitAccess(ctx, request)
 	if err != nil {
 		return v, fmt.Errorf("get access to the volume %s: %w: see `controld storage`", volume, err)
 	}
@@ -152,6 +153,16 @@ func (d backupDriver) open(ctx context.Context, handle string, options ...string
 	}
 	v.view, err = v.describe(ctx, spec.rawBlock)
 	return v, err
+}
+
+// awaitAccess needs no pause, because the leader waits before it answers that it is still copying.
+func (d backupDriver) awaitAccess(ctx context.Context, request cephapi.JobAttachRequest) (cephapi.JobAccess, error) {
+	for {
+		access, err := hostapi.Call(ctx, d.leader, cephapi.JobAttachRoute, request)
+		if err != nil || !access.Copying {
+			return access, err
+		}
+	}
 }
 
 func (a *attachment) describe(ctx context.Context, rawBlock bool) (sitebackup.View, error) {
@@ -179,7 +190,7 @@ func (a *attachment) flush(ctx context.Context) error {
 
 // Fill writes to a volume that the leader has just emptied.
 func (d backupDriver) Fill(ctx context.Context, request sitebackup.FillRequest, write func(sitebackup.View) error) error {
-	v, err := d.open(ctx, request.Handle)
+	v, err := d.open(ctx, cephapi.JobAttachRequest{Handle: request.Handle})
 	if err != nil {
 		return err
 	}

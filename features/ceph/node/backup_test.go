@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -33,5 +37,22 @@ func TestSyncFiles_FlushesInAChildProcessThatCanHang(t *testing.T) {
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}
+
+func TestAwaitAccess_AsksUntilTheCopyIsComplete(t *testing.T) {
+	var requests atomic.Int32
+	leader := httptest.NewServer(hostapi.NewMux(hostapi.PeerAPI, []hostapi.Handler{
+		hostapi.Handle(cephapi.JobAttachRoute, func(_ context.Context, r cephapi.JobAttachRequest) (cephapi.JobAccess, error) {
+			if requests.Add(1) < 3 || !r.Copy {
+				return cephapi.JobAccess{Copying: r.Copy}, nil
+			}
+			return cephapi.JobAccess{Volume: "copy"}, nil
+		}),
+	}))
+	defer leader.Close()
+	d := backupDriver{leader: hostapi.Endpoint{Client: leader.Client(), URL: leader.URL}}
+	if got, err := d.awaitAccess(t.Context(), cephapi.JobAttachRequest{Copy: true}); err != nil || got.Volume != "copy" {
+		t.Errorf("got the volume %q and error %v, want the copy", got.Volume, err)
 	}
 }

@@ -47,7 +47,7 @@ func (d backupDriver) Capture(ctx context.Context, request sitebackup.CaptureReq
 		return nil
 	}
 	for _, volume := range request.Volumes {
-		v, err := d.open(ctx, volume.Handle, "ro")
+		v, err := d.open(ctx, cephapi.JobAttachRequest{Handle: volume.Handle, Copy: volume.Copy}, "ro")
 		if err != nil {
 			return sitebackup.Capture{}, errors.Join(err, c.Release(ctx))
 		}

@@ -19,7 +19,11 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-const jobCleanupTimeout = 30 * time.Second
+const (
+	jobCleanupTimeout = 30 * time.Second
+	// copyWait is how long a request waits for the copy of a capture. The rest of the route's timeout is for the grant.
+	copyWait = 10 * time.Second
+)
 
 // jobVolume is a volume that a running backup or restore job may use.
 type jobVolume struct {
@@ -37,6 +41,9 @@ type jobVolume struct {
 	attachment ceph.Attachment
 	// snapshotFailed means that Ceph may still create the snapshot after the job has ended.
 	snapshotFailed bool
+	// copyDone is nil unless the node has asked for a copy of the capture. copyErr is valid once it is closed.
+	copyDone chan struct{}
+	copyErr  error
 }
 
 // jobVolumes has the volumes of the jobs that this peer has sent. A job ends with its leader, so they are not stored.
@@ -75,6 +82,9 @@ func (j *jobVolumes) use(node, handle string, f func(*jobVolume) error) error {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if err := v.ctx.Err(); err != nil { // The cleanup may have run while this request waited.
+		return fmt.Errorf("the job of the volume %q has ended: %w", handle, err)
+	}
 	return f(v)
 }
 
@@ -92,7 +102,7 @@ func (m *Manager) RunJob(ctx context.Context, node string, job sitebackup.Job, s
 		v.capture = "backup-" + strings.ToLower(rand.Text())
 		m.jobs.add(v)
 		defer m.endJob(v)
-		if err := v.connection.client().WriteCaptureRecord(ctx, v.capture, ceph.CaptureRecord{Pool: v.record.Pool, Volume: v.name}); err != nil {
+		if err := v.connection.client().WriteCaptureRecord(ctx, v.capture, v.captureRecord()); err != nil {
 			return err
 		}
 		if v.record.Pool != cephapi.Shared {
@@ -179,14 +189,17 @@ func (m *Manager) endJob(v *jobVolume) {
 	m.jobs.remove(v)
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if v.copyDone != nil {
+		<-v.copyDone
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), jobCleanupTimeout)
 	defer cancel()
 	var err error
-	switch snapshot := (ceph.Snapshot{Volume: v.name, Name: v.capture}); {
+	switch {
 	case v.snapshotFailed: // The record stays for removeOldCaptures.
-		err = v.volumes.DeleteCapture(ctx, snapshot)
+		err = v.volumes.DeleteCapture(ctx, ceph.Snapshot{Volume: v.name, Name: v.capture})
 	case v.capture != "":
-		err = v.connection.deleteCapture(ctx, v.record.Pool, snapshot)
+		err = v.connection.deleteCapture(ctx, v.capture, v.captureRecord())
 	case v.attachment.ID != "":
 		err = v.volumes.Revoke(ctx, v.name, v.attachment.Is)
 	}
@@ -195,15 +208,24 @@ func (m *Manager) endJob(v *jobVolume) {
 	}
 }
 
-func (c connection) deleteCapture(ctx context.Context, pool string, s ceph.Snapshot) error {
-	volumes, err := c.pool(pool)
+func (v *jobVolume) captureRecord() ceph.CaptureRecord {
+	return ceph.CaptureRecord{Pool: v.record.Pool, Volume: v.name, Copied: v.copyDone != nil}
+}
+
+func (c connection) deleteCapture(ctx context.Context, name string, record ceph.CaptureRecord) error {
+	volumes, err := c.pool(record.Pool)
 	if err != nil {
 		return err
 	}
-	if err := volumes.DeleteCapture(ctx, s); err != nil {
+	if err := volumes.DeleteCapture(ctx, ceph.Snapshot{Volume: record.Volume, Name: name}); err != nil {
 		return err
 	}
-	return c.client().DeleteCaptureRecord(ctx, s.Name)
+	if record.Copied {
+		if err := c.fileSystem().DeleteCaptureCopy(ctx, name); err != nil {
+			return err
+		}
+	}
+	return c.client().DeleteCaptureRecord(ctx, name)
 }
 
 // removeOldCaptures deletes the captures that belong to no job. Only the leader may call it.
@@ -214,7 +236,7 @@ func (m *Manager) removeOldCaptures(ctx context.Context, c connection) error {
 	}
 	for name, r := range records {
 		if m.jobs.find(func(v *jobVolume) bool { return v.capture == name }) == nil {
-			err = errors.Join(err, c.deleteCapture(ctx, r.Pool, ceph.Snapshot{Volume: r.Volume, Name: name}))
+			err = errors.Join(err, c.deleteCapture(ctx, name, r))
 		}
 	}
 	return err
@@ -231,12 +253,57 @@ func (m *Manager) snapshotForJob(ctx context.Context, request cephapi.JobSnapsho
 	})
 }
 
-func (m *Manager) attachForJob(ctx context.Context, request cephapi.AttachRequest) (result cephapi.JobAccess, err error) {
+func (m *Manager) attachForJob(ctx context.Context, request cephapi.JobAttachRequest) (result cephapi.JobAccess, err error) {
 	err = m.jobs.use(hostapi.CallingNode(ctx), request.Handle, func(v *jobVolume) (err error) {
+		if request.Copy && !m.awaitCopy(v) {
+			result.Copying = true
+			return nil
+		}
 		result, err = v.grant(request.ID)
 		return err
 	})
 	return result, err
+}
+
+// awaitCopy starts the copy of a capture, and reports whether it has ended or is not needed. It requires v.mu.
+func (m *Manager) awaitCopy(v *jobVolume) bool {
+	if v.capture == "" || v.record.Pool != cephapi.Shared {
+		return true
+	}
+	if v.copyDone == nil {
+		v.copyDone = make(chan struct{})
+		go func() {
+			defer close(v.copyDone)
+			if v.copyErr = v.copyCapture(); v.copyErr != nil && v.ctx.Err() == nil {
+				m.Log.Warn("cannot copy a snapshot for a backup; the node reads the snapshot instead", "volume", v.handle, "err", v.copyErr)
+			}
+		}()
+	}
+	select {
+	case <-v.copyDone:
+		return true
+	case <-time.After(copyWait):
+		return false
+	}
+}
+
+func (v *jobVolume) copyCapture() error {
+	if err := v.connection.client().WriteCaptureRecord(v.ctx, v.capture, v.captureRecord()); err != nil {
+		return err
+	}
+	return v.connection.fileSystem().CopyCapture(v.ctx, ceph.Snapshot{Volume: v.name, Name: v.capture})
+}
+
+// capturedVolume returns the volume whose snapshot the node reads. It requires v.mu.
+func (v *jobVolume) capturedVolume() string {
+	select {
+	case <-v.copyDone:
+		if v.copyErr == nil {
+			return v.capture
+		}
+	default:
+	}
+	return v.name
 }
 
 // grant requires v.mu.
@@ -247,7 +314,7 @@ func (v *jobVolume) grant(id string) (_ cephapi.JobAccess, err error) {
 	var access ceph.Access
 	if v.capture != "" {
 		v.attachment = ceph.Attachment{Volume: v.capture, ID: id, Node: v.node}
-		access, err = v.volumes.GrantCapture(v.ctx, v.name, v.attachment)
+		access, err = v.volumes.GrantCapture(v.ctx, v.capturedVolume(), v.attachment)
 	} else {
 		v.attachment = ceph.Attachment{Volume: v.name, ID: id, Node: v.node}
 		access, err = v.volumes.Grant(v.ctx, v.attachment)

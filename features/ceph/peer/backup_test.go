@@ -58,7 +58,7 @@ func testBackupJob(t *testing.T, c connection, pool string) {
 	m, name := newLeader(t, c), "backed-up-"+pool
 	handle, ctx := newVolume(t, c, pool, name), hostapi.WithCallingNode(t.Context(), "n1")
 	attach := func(ctx context.Context, handle string) error {
-		_, err := m.attachForJob(ctx, cephapi.AttachRequest{Handle: handle, ID: "one"})
+		_, err := m.attachForJob(ctx, cephapi.JobAttachRequest{Handle: handle, ID: "one"})
 		return err
 	}
 	wantCaptures := func(want int) {
@@ -83,6 +83,36 @@ func testBackupJob(t *testing.T, c connection, pool string) {
 	must(t, c.deleteVolume(ctx, pool, name, true))
 }
 
+func testBackupFromCopy(t *testing.T, cluster *cephtest.Cluster, c connection) {
+	m, ctx := newLeader(t, c), hostapi.WithCallingNode(t.Context(), "n1")
+	handle := newVolume(t, c, cephapi.Shared, "denied")
+	job := sitebackup.Job{Backup: &sitebackup.BackupJob{Volumes: []sitebackup.BackupVolume{{CaptureVolume: sitebackup.CaptureVolume{Handle: handle}}}}}
+	backUp := func() (path string) {
+		must(t, m.RunJob(ctx, "n1", job, func() (err error) {
+			must(t, m.snapshotForJob(ctx, cephapi.JobSnapshotRequest{Handle: handle}))
+			access := cephapi.JobAccess{Copying: true}
+			for access.Copying && err == nil {
+				access, err = m.attachForJob(ctx, cephapi.JobAttachRequest{Handle: handle, ID: "one", Copy: true})
+			}
+			path = access.Path
+			return err
+		}))
+		must(t, m.removeOldCaptures(ctx, c)) // The job's own cleanup has a time limit.
+		if got := cluster.Run(t, "ceph", "fs", "subvolume", "ls", c.FileSystem, "tripod"); strings.Contains(got, "backup-") {
+			t.Errorf("got the subvolumes %s after the job, want no copy", got)
+		}
+		return path
+	}
+	wantText(t, "the node's path", backUp(), "/tripod/backup-")
+
+	at, err := c.fileSystem().Locate(ctx, "denied")
+	must(t, err)
+	cluster.Run(t, "ceph", "auth", "caps", "client.tripod-copy."+c.FileSystem, "mon", "allow r")
+	wantText(t, "the node's path after a failed copy", backUp(), at.Path)
+	must(t, c.client().DeleteCommandUsers(ctx))
+	must(t, c.deleteVolume(ctx, cephapi.Shared, "denied", true))
+}
+
 func testRestoreJob(t *testing.T, c connection, pool string) {
 	name, used := "restored-"+pool, "used-"+pool
 	handle, ctx := newVolume(t, c, pool, name), hostapi.WithCallingNode(t.Context(), "n1")
@@ -102,7 +132,7 @@ func testRestoreJob(t *testing.T, c connection, pool string) {
 	restore := func(handle, id string, result error) error {
 		m := newLeader(t, c)
 		return m.RunJob(ctx, "n1", sitebackup.Job{Restore: &sitebackup.RestoreJob{Handle: handle}}, func() error {
-			_, err := m.attachForJob(ctx, cephapi.AttachRequest{Handle: handle, ID: id})
+			_, err := m.attachForJob(ctx, cephapi.JobAttachRequest{Handle: handle, ID: id})
 			must(t, err)
 			written = append(written, identity())
 			return result

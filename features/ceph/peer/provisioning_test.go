@@ -31,6 +31,7 @@ func TestProvisioning(t *testing.T) {
 		t.Run(pool+"-BackupJobReachesOnlyItsVolume", func(t *testing.T) { testBackupJob(t, c, pool) })
 		t.Run(pool+"-RestoreJobStartsEmpty", func(t *testing.T) { testRestoreJob(t, c, pool) })
 	}
+	t.Run("BackupJobGetsACopyOnRequest", func(t *testing.T) { testBackupFromCopy(t, cluster, c) })
 	t.Run("LeaderIsolatesOldClones", func(t *testing.T) { testIsolation(t, cluster, c) })
 }
 

@@ -229,6 +229,9 @@ func (b *backupRun) recordResults(ctx context.Context, job *startedJob, after in
 		if failure == nil {
 			failure = b.accept(ctx, v, repository, job.results[i])
 			mayRepeat = job.results[i].Outcome == sitebackup.Failed && v.isOnCephFS()
+			if mayRepeat {
+				failure = v.copyIfDenied(failure)
+			}
 		}
 		if errors.Is(failure, sitebackup.ErrFull) {
 			return fmt.Errorf("back up volume %s: %w", v.Key(), failure)

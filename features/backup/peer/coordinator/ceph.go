@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"syscall"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -46,7 +47,18 @@ func (in inventory) checkNotMoved(v *volume) error {
 }
 
 // isOnCephFS reports whether the upload of a volume can fail because of its pods. Up to Ceph 17, the reader of a snapshot
-// loses its access to a directory that a pod deletes. A new snapshot does not have that directory.
+// loses its access to a directory that a pod deletes.
 func (v *volume) isOnCephFS() bool {
 	return v.driver == cephapi.Driver && strings.HasPrefix(v.capture.Handle, cephapi.Shared+"/")
+}
+
+// copyIfDenied makes the next attempts read a copy of the snapshot, in which no pod deletes anything. It returns the failure with
+// its next step. Only the text tells the cause, because restic reports nothing else.
+func (v *volume) copyIfDenied(failure error) error {
+	if !strings.Contains(failure.Error(), syscall.EACCES.Error()) {
+		return failure
+	}
+	v.capture.Copy = true
+	return fmt.Errorf("%w; Ceph 17 and earlier deny the files of a directory that a pod deletes, unless the leader can copy the snapshot: "+
+		"see `journalctl -u controld` on the leader", failure)
 }

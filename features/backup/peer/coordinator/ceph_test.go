@@ -77,6 +77,8 @@ type cephSite struct {
 	jobs []string
 	// onJob returns the error of a job. Without an error, the node reports a failure for each volume.
 	onJob func(sitebackup.Job) error
+	// reason is that of the node's failures.
+	reason string
 }
 
 func newCephSite(t *testing.T, names ...string) *cephSite {
@@ -93,7 +95,7 @@ func (s *cephSite) nodesAndPods() (inventory, error) { return s.in, nil }
 
 func (s *cephSite) RunJob(_ context.Context, node string, job sitebackup.Job, _ func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
 	s.jobs = append(s.jobs, fmt.Sprintf("%s:%d%v", node, len(job.Backup.Volumes), job.Backup.PodUIDs))
-	return slices.Repeat([]sitebackup.VolumeResult{{Outcome: sitebackup.Failed}}, len(job.Backup.Volumes)), s.onJob(job)
+	return slices.Repeat([]sitebackup.VolumeResult{{Outcome: sitebackup.Failed, Reason: s.reason}}, len(job.Backup.Volumes)), s.onJob(job)
 }
 
 func (s *cephSite) runPodOn(node string, claims ...string) {
@@ -138,6 +140,21 @@ func TestSaveVolumes_RepeatsOnlyWhatAPodMayHaveDisturbed(t *testing.T) {
 		s.save(volumes)
 		wantEqual(t, c.name+": jobs", len(s.jobs), c.wantJobs)
 		wantEqual(t, c.name+": outcome", volumes[0].Outcome, sitebackup.Failed)
+	}
+}
+
+func TestSaveVolumes_AsksForACopyAfterCephFSHasDeniedAFile(t *testing.T) {
+	for _, c := range []struct{ name, handle, reason, want string }{
+		{name: "denied", handle: "shared/a", reason: "restic cannot save the volume (permission denied)", want: "[false true true true]"},
+		{name: "another failure", handle: "shared/a", reason: "restic cannot save the volume (out of memory)", want: "[false false false false]"},
+		{name: "not on CephFS", handle: "replicated/a", reason: "restic cannot save the volume (permission denied)", want: "[false]"},
+	} {
+		s := newCephSite(t, "a")
+		s.in.pvs["a"].Spec.CSI.VolumeHandle, s.reason = c.handle, c.reason
+		var copies []bool
+		s.onJob = func(job sitebackup.Job) error { copies = append(copies, job.Backup.Volumes[0].Copy); return nil }
+		s.save(s.in.volumes())
+		wantEqual(t, c.name, fmt.Sprint(copies), c.want)
 	}
 }
 
