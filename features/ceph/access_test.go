@@ -22,9 +22,7 @@ import (
 // blocklist returns the end of each address's entry.
 func blocklist(t *testing.T, c *cephtest.Cluster) map[string]string {
 	t.Helper()
-	var osdMap struct{ Blocklist map[string]string }
-	must(t, json.Unmarshal([]byte(c.Run(t, "ceph", "osd", "dump", "--format=json")), &osdMap))
-	return osdMap.Blocklist
+	return readOSDMap(t, c).Blocklist
 }
 
 // lastingBlocks counts the entries on the blocklist that outlast Ceph's own by far.
@@ -135,7 +133,9 @@ func testUnsafeSettings(t *testing.T, c *cephtest.Cluster) {
 	problems(0)
 	c.Run(t, "ceph", "config", "rm", "mon", "mon_osd_blocklist_default_expire")
 	c.Run(t, "ceph", "config", "set", "mds", "defer_client_eviction_on_laggy_osds", "true")
-	for _, problem := range problems(2) {
+	c.Run(t, "ceph", "config", "set", "mds", "mds_session_blocklist_on_timeout", "false")
+	c.Run(t, "ceph", "config", "set", "mds", "mds_session_blocklist_on_evict", "false")
+	for _, problem := range problems(4) {
 		fix := strings.Fields(strings.Split(problem, "`")[1])
 		c.Run(t, fix[0], fix[1:]...)
 	}

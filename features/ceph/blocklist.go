@@ -150,9 +150,9 @@ func (c Client) block(ctx context.Context, volume string, attachments []Attachme
 // the end of an entry, so one that Ceph added before the revocation, when it evicted the client, ends early.
 //
 // An evicted client of a FileSystem would then write its old cache beside the volume's other clients. It is therefore
-// revoked in time for its tickets to expire first.
+// revoked in time for its tickets to expire first. An entry that is too short for that is replaced.
 //
-// It returns the earliest end of a recorded client's entry, or the zero time. The caller must call it again then.
+// It returns the time at which the caller must call it again, or the zero time.
 func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {
 	records, err := c.records(ctx, "")
 	if err != nil || len(records) == 0 {
@@ -172,19 +172,31 @@ func (c Client) RenewBlocks(ctx context.Context) (next time.Time, _ error) {
 		return next, err
 	}
 	var revoked []Attachment
+	var short []clientRecord
 	for _, r := range records {
 		end, isListed := ends[r.address]
-		switch user := all[r.Attachment]; {
-		case user.revoked:
-			revoked = append(revoked, r.Attachment)
-		case user.toFileSystem && isListed && !lastsFor(end, revocationLead):
+		user := all[r.Attachment]
+		if user.toFileSystem && isListed && !lastsFor(end, revocationLead) {
 			if err := c.withdrawRights(ctx, r.Attachment); err != nil {
 				return next, err
 			}
+			user = rights{revoked: true, revokedAt: time.Now()}
+		}
+		if !user.revoked {
+			continue
+		}
+		revoked = append(revoked, r.Attachment)
+		if isListed && isClientAddress(r.address) && !lastsFor(end, time.Until(user.revokedAt.Add(ticketLifetime))) {
+			short = append(short, r)
 		}
 	}
-	_, err = c.blockExcept(ctx, "", revoked, slices.Collect(maps.Keys(ends)))
-	return next, err
+	if _, err := c.blockExcept(ctx, "", revoked, slices.Collect(maps.Keys(ends))); err != nil || len(short) == 0 {
+		return next, err
+	}
+	if soon := time.Now().Add(shortEntryInterval); soon.Before(next) {
+		next = soon
+	}
+	return next, c.replaceShortEntries(ctx, short)
 }
 
 // blocklist returns the end of each address's entry, in blocklistTimeLayout.
@@ -235,8 +247,8 @@ func (c Client) blockExcept(ctx context.Context, volume string, attachments []At
 // checkBlocksOutlastTickets returns an error if Ceph has added a client's entry first, and that entry ends while the client's
 // tickets may be valid.
 //
-// Ceph cannot lengthen an entry, and a client could write between a removal and an addition. So the entry must run out, and
-// be renewed, before another node gets the volume.
+// Ceph cannot lengthen an entry, and a client could write between a removal and an addition. So RenewBlocks must
+// replace or renew the entry before another node gets the volume.
 func (c Client) checkBlocksOutlastTickets(ctx context.Context, clients []clientRecord, revokedAt map[Attachment]time.Time) error {
 	if len(clients) == 0 {
 		return nil

@@ -51,6 +51,7 @@ func TestCluster(t *testing.T) {
 	t.Run("AbandonedCopyIsRemoved", func(t *testing.T) { testAbandonedCopy(t, c) })
 	t.Run("DeletedDirectoryIsNeverMissingFromACapture", func(t *testing.T) { testCaptureOfDeletedDirectory(t, c) })
 	t.Run("CopyOfACaptureHasItsDeletedDirectories", func(t *testing.T) { testCopiedCapture(t, c) })
+	t.Run("ShortEntryOfASilentHostIsReplacedWithoutAGap", func(t *testing.T) { testShortEntryIsReplaced(t, c) })
 	t.Run("EvictedManagerIsRestarted", func(t *testing.T) { testEvictedManager(t, c) })
 	t.Run("SettingsAreAppliedOnce", func(t *testing.T) { testSettings(t, c) })
 	t.Run("InterruptedRemovalIsFinished", func(t *testing.T) { testInterruptedRemoval(t, c) })

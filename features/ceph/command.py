@@ -5,7 +5,10 @@ import ceph_argparse, rados
 
 
 def send(cluster, words, output_format):
-    code, output, message = ceph_argparse.json_command(cluster, prefix="get_command_descriptions")
+    target = ("mon", "")
+    if words[0] == "tell":
+        target, words = tuple(words[1].split(".", 1)), words[2:]
+    code, output, message = ceph_argparse.json_command(cluster, target, prefix="get_command_descriptions")
     if code:
         return code, b"", message
     candidates = {name: c for name, c in json.loads(output).items()
@@ -15,7 +18,7 @@ def send(cluster, words, output_format):
         return errno.EINVAL, b"", "invalid command"
     if output_format:
         command["format"] = output_format
-    code, output, message = ceph_argparse.json_command(cluster, argdict=command)
+    code, output, message = ceph_argparse.json_command(cluster, target, argdict=command)
     return min(code, 0), output, message
 
 

@@ -49,10 +49,11 @@
 //  2. The node connects its client, and calls Register before that client writes. Register records the address, and then
 //     authenticates again.
 //  3. Revoke takes the user's rights, and then puts the recorded addresses on the blocklist. So either Register fails, or Revoke
-//     sees the address. An entry is never removed while its client may run.
+//     sees the address. An entry is removed while its client may run only under an entry for the client's whole host.
 //  4. The node discards its unwritten data and disconnects. It must kill ceph-fuse, which can hang instead of failing. Only
 //     then does Release end the entries on the blocklist, and delete the user. It keeps each address below tripod/released for
 //     an hour, so that FinishReleases can end an entry that an interruption or a concurrent Revoke leaves.
 //
-// An address includes the nonce of one client, so the blocklist never affects a host's other volumes.
+// An address includes the nonce of one client, so its entry never affects a host's other volumes. A whole host is listed only
+// while nothing on it is connected to Ceph, to replace an entry that Ceph has added with too early an end.
 package ceph

@@ -27,6 +27,22 @@ var (
 	evictAtOnce       = []string{"config", "set", "mds", deferEvictionOption, "false"}
 )
 
+const unblockedEvictionRisk = "Ceph does not block an evicted client, so a frozen host could overwrite newer data in a shared volume"
+
+// evictionSwitches are the options of the metadata servers that have only one safe value.
+var evictionSwitches = []struct {
+	name string
+	safe bool
+	risk string
+}{
+	{
+		name: deferEvictionOption, safe: false,
+		risk: "Ceph evicts no client while an OSD counts as laggy, so one unresponsive client can block the shared volumes indefinitely",
+	},
+	{name: "mds_session_blocklist_on_timeout", safe: true, risk: unblockedEvictionRisk},
+	{name: "mds_session_blocklist_on_evict", safe: true, risk: unblockedEvictionRisk},
+}
+
 // UnsafeSettings describes the cluster's settings that put the volumes of a file system at risk when a client fails, each
 // with its fix. It sees only Ceph's configuration database, not the daemons' configuration files.
 func (c Client) UnsafeSettings(ctx context.Context) (problems []string, _ error) {
@@ -37,13 +53,14 @@ func (c Client) UnsafeSettings(ctx context.Context) (problems []string, _ error)
 	if seconds < evictionDuration.Seconds() {
 		problems = append(problems, describeShortEvictions(seconds))
 	}
-	out, err := c.run(ctx, "ceph", "config", "get", "mds", deferEvictionOption)
-	if err := except(syscall.ENOENT, err); err != nil {
-		return nil, fmt.Errorf("read Ceph's option %s: %w", deferEvictionOption, err)
-	}
-	if strings.TrimSpace(out) == "true" {
-		problems = append(problems, fmt.Sprintf("Ceph evicts no client while an OSD counts as laggy, so one unresponsive client can block "+
-			"the shared volumes indefinitely: run `ceph %s`", strings.Join(evictAtOnce, " ")))
+	for _, option := range evictionSwitches {
+		out, err := c.run(ctx, "ceph", "config", "get", "mds", option.name)
+		if err := except(syscall.ENOENT, err); err != nil {
+			return nil, fmt.Errorf("read Ceph's option %s: %w", option.name, err)
+		}
+		if strings.TrimSpace(out) == strconv.FormatBool(!option.safe) {
+			problems = append(problems, fmt.Sprintf("%s: run `ceph config set mds %s %t`", option.risk, option.name, option.safe))
+		}
 	}
 	return problems, nil
 }
@@ -66,9 +83,9 @@ func describeShortEvictions(seconds float64) string {
 		"newer data in a shared volume: run `ceph %s`", seconds/60, strings.Join(lengthenEvictions, " "))
 }
 
-// RequireLongEvictions replaces Ceph's default for the duration of an eviction, because nothing else can lengthen the entries
-// that Ceph adds. It changes no value that an administrator has set, and returns an error with the fix if that is too short
-// for RenewBlocks to revoke the client in time.
+// RequireLongEvictions replaces Ceph's default for the duration of an eviction, because RenewBlocks can replace a short entry
+// only if the cluster has a leader before it ends. It changes no value that an administrator has set, and returns an error with
+// the fix if that is too short for a revoked client's tickets to expire first.
 func (c Client) RequireLongEvictions(ctx context.Context) (changed bool, _ error) {
 	seconds, err := c.evictionSeconds(ctx)
 	if err != nil || seconds >= revocationLead.Seconds() {

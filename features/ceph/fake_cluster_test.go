@@ -111,3 +111,35 @@ func TestIsDiskNeeded_WantsEveryPlacementGroupCleanWithoutIt(t *testing.T) {
 		})
 	}
 }
+
+func TestReplaceShortEntries_BlocksOnlyAHostThatIsKnownToBeSilent(t *testing.T) {
+	const blockHost, unblockHost = "blocklist add 192.0.2.1:0/0", "blocklist rm 192.0.2.1:0/0"
+	const empty = "echo '[]'"
+	for _, c := range []struct {
+		name, quorumAge, secondMonitor, blocklist, addClient string
+		wantBlock, wantUnblock, wantErr                      bool
+	}{
+		{name: "silent", quorumAge: "600", secondMonitor: empty, wantBlock: true, wantUnblock: true},
+		{name: "connected", quorumAge: "600", secondMonitor: `echo '[{"socket_addr": {"addr": "192.0.2.1:40000"}}]'`},
+		{name: "connected from another address", quorumAge: "600", secondMonitor: `echo '[{"addrs": {"addrvec": [{"addr": "192.0.2.1:0"}]}}]'`},
+		{name: "after an election", quorumAge: "20", secondMonitor: empty},
+		{name: "a monitor fails", quorumAge: "600", secondMonitor: "exit 5", wantErr: true},
+		{name: "an administrator's entry", quorumAge: "600", secondMonitor: empty, blocklist: `"192.0.2.1:0/0": ""`},
+		{name: "interrupted", quorumAge: "600", secondMonitor: empty, addClient: "exit 5", wantBlock: true, wantErr: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			calls := fakeprogram.Install(t, "ceph", `
+*quorum_status*) echo '{"quorum_names": ["a", "b"], "quorum_age": `+c.quorumAge+`}';;
+*"mon.a sessions"*) echo '[{"socket_addr": {"addr": "192.0.2.2:40000"}}]';;
+*"mon.b sessions"*) `+c.secondMonitor+`;;
+*"osd dump"*) echo '{"blocklist": {`+c.blocklist+`}}';;
+*"blocklist add 192.0.2.1:0/7"*) `+c.addClient+`;;`)
+			err := Client{}.replaceShortEntries(t.Context(), []clientRecord{{address: "192.0.2.1:0/7"}})
+			got := calls()
+			if (err != nil) != c.wantErr || strings.Contains(got, blockHost) != c.wantBlock || strings.Contains(got, unblockHost) != c.wantUnblock ||
+				strings.Contains(got, "blocklist rm 192.0.2.1:0/7") != c.wantBlock {
+				t.Errorf("got error %v and these calls, want %+v:\n%s", err, c, got)
+			}
+		})
+	}
+}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
 )
 
 func TestReleaseUnused_SparesEveryAttachmentWithARecord(t *testing.T) {
@@ -39,5 +41,22 @@ func TestReleaseUnused_SparesEveryAttachmentWithARecord(t *testing.T) {
 	want := []cephapi.ReleaseRequest{{Volume: "v", ID: closed.ID, SessionClosed: true}, {Volume: "v", ID: "earlier-boot"}}
 	if err := s.releaseUnused(t.Context()); err != nil || !slices.Equal(released, want) {
 		t.Errorf("got the releases %v and error %v, want %v", released, err, want)
+	}
+}
+
+func TestKillIfHungAndRevoked_SparesAClientThatMayStillWrite(t *testing.T) {
+	for _, revoked := range []bool{false, true} {
+		calls := fakeprogram.Install(t, "systemctl", `*show*) echo active;;`)
+		peer := httptest.NewServer(hostapi.NewMux(hostapi.PeerAPI, []hostapi.Handler{
+			hostapi.Handle(cephapi.AttachmentsRoute, hostapi.NoRequest(func(context.Context) ([]cephapi.Attachment, error) {
+				return []cephapi.Attachment{{Volume: "v", ID: "one", Revoked: revoked}}, nil
+			})),
+		}))
+		t.Cleanup(peer.Close)
+		s := &attachments{dir: t.TempDir(), api: hostapi.Endpoint{Client: peer.Client(), URL: peer.URL}}
+		s.killIfHungAndRevoked(t.Context(), &attachment{ID: "one", Pool: cephapi.Shared, Volume: "v"})
+		if got := calls(); strings.Contains(got, "kill --signal") != revoked {
+			t.Errorf("revoked=%t: got the calls %q, want a kill only of a revoked client", revoked, got)
+		}
 	}
 }

@@ -128,6 +128,18 @@ func (s *attachments) check(ctx context.Context, a *attachment) error {
 	return nil
 }
 
+// killIfHungAndRevoked ends a ceph-fuse that cannot learn of its eviction. It would write its old cache if it resumed at the end
+// of a short entry on the blocklist, which the leader replaces only for a host that is silent as a whole.
+func (s *attachments) killIfHungAndRevoked(ctx context.Context, a *attachment) {
+	if !a.usesFUSE() {
+		return
+	}
+	fuse := s.fuseClient(a)
+	if _, err := fuse.status(ctx); err != nil && fuse.runs(ctx) && s.isRevoked(ctx, a) {
+		fuse.kill(ctx)
+	}
+}
+
 // TakeDown disconnects all volumes. The pods and noded must already be stopped.
 func TakeDown(ctx context.Context) error {
 	s := &attachments{dir: runtimeDir}

@@ -130,6 +130,7 @@ func (c *Client) checkClients(ctx context.Context) {
 		if mounted, _ := mounts.Is(all[i].Target); !mounted || !all[i].Ready || all[i].Closing || all[i].Pool != cephapi.Shared {
 			continue
 		}
+		c.attachments.killIfHungAndRevoked(ctx, &all[i])
 		if err := c.attachments.check(ctx, &all[i]); err != nil {
 			problems = append(problems, err.Error())
 		}

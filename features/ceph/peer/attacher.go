@@ -202,7 +202,7 @@ func (a attacher) removeAbandonedCopies(ctx context.Context, c connection) error
 	return c.fileSystem().RemoveAbandonedCopies(ctx)
 }
 
-// renewBlocks runs again when an entry ends. Ceph removes the entry a few seconds later, and only then accepts a new one.
+// renewBlocks runs again when an entry ends, at the latest. Ceph removes the entry a few seconds later, and only then accepts a new one.
 func (a attacher) renewBlocks(ctx context.Context, c connection) error {
 	next, err := c.client().RenewBlocks(ctx)
 	if !next.IsZero() {
