@@ -26,7 +26,8 @@ func applicationsCommand(f *flags) *cobra.Command {
 		Use:   "applications",
 		Short: "List applications and their state",
 		Long: `List the applications that the cluster deploys from the peers' manifest
-directories, with their state and the peers on which each is installed.
+directories, with their state and the peers on which each is installed. The
+directory is /var/lib/controld/applications by default.
 
 The exit code is 2 if a peer did not answer.`,
 		Example: `  controld applications
@@ -93,8 +94,32 @@ and CRDs. An application package runs this command when it is removed.`,
 		},
 	})
 	remove.Flags().BoolVar(&noHooks, "no-hooks", false, "skip the delete hooks of the application's Helm chart")
-	c.AddCommand(remove)
+	c.AddCommand(remove, applicationsEndHoldCommand())
 	return c
+}
+
+func applicationsEndHoldCommand() *cobra.Command {
+	return cli.Disruptive(&cobra.Command{
+		Use:   "end-hold",
+		Short: "Let applications run their Jobs and hooks after a restore",
+		Long: `After a restore, the cluster holds back the Jobs and hooks of each version of
+an application that may have run already. Run this command when you have
+installed all lost versions again. Versions that you install afterwards run
+their Jobs and hooks. Jobs that are already held back keep waiting.`,
+		Example: "  controld applications end-hold",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			plan := cli.Plan{Effects: "Versions that you install from now on run their Jobs and hooks, even if those ran before a restore."}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
+			if _, err := hostapi.Call(c.Context(), admin, applications.EndHoldRoute, hostapi.None{}); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintln(c.OutOrStdout(), "versions that you install from now on run their Jobs and hooks")
+			return err
+		},
+	})
 }
 
 func printApplications(w io.Writer, all []applications.Status) error {

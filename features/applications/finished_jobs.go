@@ -3,6 +3,7 @@ package applications
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -62,4 +63,15 @@ func (r *Record) hasAppliedObjects() bool {
 
 func (r *Record) jobRanBeforeRestore(ref Ref) bool {
 	return isJob(ref) && slices.Contains(readFinishedJobs(r.secret)[r.Stamp], ref)
+}
+
+// skippedJobWarning explains a Job for which jobRanBeforeRestore is true. The snapshot may have brought back an earlier
+// version's Job of the same name.
+func (r *Record) skippedJobWarning() string {
+	version := "the current manifests"
+	if r.Version != "" {
+		version = "version " + r.Version
+	}
+	return fmt.Sprintf("the Job of %s was created and deleted before the restore; if kubectl shows one, that is the snapshot's; "+
+		"to create it again, %s", version, applyAgainAdvice)
 }

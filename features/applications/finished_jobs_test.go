@@ -46,6 +46,9 @@ func TestJobs_DeletedJobDoesNotRunAgainAfterRestore(t *testing.T) {
 			c.syncDirectory()
 			c.wantHistory("+Job/running")
 			c.wantState("shop", Applied, "")
+			if got := strings.Join(c.status("shop").Warnings, "\n"); !strings.Contains(got, "the Job of version 2 was created and deleted") {
+				c.Errorf("got the warnings %q, want the version of the deleted Job", got)
+			}
 
 			install("2")
 			c.wantHistory("+Job/migrate-2")

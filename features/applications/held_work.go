@@ -16,7 +16,7 @@ import (
 const SuspendedLabel = "tripod.dev/suspended-by-restore"
 
 var errCannotHoldPod = errors.New("it may have run before the restore, and cannot be held back because it has a nodeName: " +
-	"to run it again, reinstall the package or touch the application's file")
+	"to run it again, " + applyAgainAdvice)
 
 // HoldUnfinishedChange changes a record from a snapshot whose manifests were still being applied, so that the Jobs and pods
 // that it has yet to create wait for the operator. It reports whether it changed the record.
@@ -94,7 +94,7 @@ func heldWorkAdvice(live *unstructured.Unstructured) string {
 		kind, patch = "job", `{"spec":{"suspend":false}}`
 	}
 	return fmt.Sprintf("because it may have run before the restore: to skip it, run `kubectl -n %[1]s delete %[2]s %[3]s`; "+
-		"to start it, run `kubectl -n %[1]s patch %[2]s %[3]s -p '%[4]s'`", live.GetNamespace(), kind, live.GetName(), patch)
+		"to start it, run `kubectl -n %[1]s patch %[2]s %[3]s -p '%[4]s'`; %[5]s", live.GetNamespace(), kind, live.GetName(), patch, EndHoldAdvice)
 }
 
 // deleteHeldHook deletes the last hook of a superseded operation if it is held back, so that it does not delay the next one.

@@ -222,7 +222,7 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 			continue
 		}
 		if record.jobRanBeforeRestore(refOf(o)) {
-			record.addWarnings(refOf(o), []string{"it was created and deleted before the restore; to run it again, reinstall the package or touch the application's file"})
+			record.addWarnings(refOf(o), []string{record.skippedJobWarning()})
 			continue
 		}
 		warningsBefore := len(record.Warnings)

@@ -100,8 +100,8 @@ type format2Fields struct {
 	FileWarnings []string `json:"fileWarnings,omitempty"`
 	// RepeatedStamp is a Stamp whose manifests the cluster may have had before it was restored to an earlier state. Its Jobs may have run.
 	RepeatedStamp string `json:"repeatedStamp,omitempty"`
-	// CatchUp decides, with the cluster's LostChanges, whether the next Stamp is a RepeatedStamp.
-	CatchUp catchUp `json:"catchUp,omitzero"`
+	// CaughtUpWith is the time of the last restore whose lost version the application has received again. See LostChanges.
+	CaughtUpWith time.Time `json:"caughtUpWith,omitzero"`
 }
 
 // pruneHold is set by a peer that has not yet stored everything in its directory: an object that left one

@@ -18,6 +18,12 @@ var AllPeersRoute = hostapi.Define[hostapi.None, AllPeersStatus](hostapi.Spec{
 	Method: "GET", Path: "/v1/applications/all-peers", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
 })
 
+// EndHoldRoute forgets the LostChanges, so that later changes of applications run their Jobs and hooks.
+var EndHoldRoute = hostapi.Define[hostapi.None, hostapi.None](hostapi.Spec{
+	Method: "POST", Path: "/v1/applications/end-hold", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
+	Timeline: "Ended the hold on the Jobs and hooks of applications",
+})
+
 // AllPeersStatus is the response of AllPeersRoute.
 type AllPeersStatus struct {
 	Applications []Status `json:"applications"`

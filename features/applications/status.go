@@ -24,6 +24,10 @@ const (
 	Degraded = "degraded" // It was applied, but a workload or namespace is missing, or a workload cannot create pods.
 )
 
+// applyAgainAdvice says how to make the cluster apply an unchanged application again.
+const applyAgainAdvice = "reinstall the package, or `touch` the application's file in a peer's applications directory " +
+	"(by default /var/lib/controld/applications)"
+
 // Status is one line of `controld applications`.
 type Status struct {
 	Name    string   `json:"name"`
@@ -125,7 +129,7 @@ func (t *ManifestWatcher) reportFailedJobs(ctx context.Context, r *Record, s *St
 		}
 	}
 	if len(lines) > 0 {
-		s.Problem = strings.Join(lines, "\n") + "\ndelete the Job to clear this report; to run it again, then reinstall the package or touch the application's file"
+		s.Problem = strings.Join(lines, "\n") + "\ndelete the Job to clear this report; to run it again, then " + applyAgainAdvice
 	}
 	return nil
 }

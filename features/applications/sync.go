@@ -208,11 +208,11 @@ func (s *directorySync) repeatedStamp(r *Record, e entry, manifests []byte) stri
 	if !isNew && strings.Contains(r.Problem, errCannotHoldPod.Error()) { // The operator has followed that error's advice.
 		return ""
 	}
-	mayHaveRun := s.history.Lost.noteChange(r, digest, versionOfCompressed(manifests), isNew)
+	mayHaveRun := s.history.Lost.noteChange(r, digest, versionOfCompressed(manifests))
 	// This peer has stored these files before, and the cluster has lost that.
 	wasStored := s.ledger[r.Name] == e.fileMetadataHash
-	// The package is installed on another peer, or configured again, while a hook waits.
-	isStillHeld := !isNew && r.Stamp != "" && r.Stamp == r.RepeatedStamp && !r.isApplied()
+	// Installing the package again, as on another peer, must not start the Jobs that the operator has skipped.
+	isStillHeld := !isNew && r.Stamp != "" && r.Stamp == r.RepeatedStamp
 	if mayHaveRun || wasStored || isStillHeld {
 		return e.fileMetadataHash
 	}

@@ -41,7 +41,7 @@ func (t *ManifestWatcher) reportDegradedObjects(ctx context.Context, r *Record, 
 		return nil
 	}
 	if anyMissing {
-		lines = append(lines, "to create the missing objects again, reinstall the package or touch the application's file")
+		lines = append(lines, "to create the missing objects again, "+applyAgainAdvice)
 	}
 	s.State, s.Problem = Degraded, strings.TrimSpace(strings.Join(lines, "\n")+"\n"+s.Problem)
 	return nil

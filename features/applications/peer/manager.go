@@ -130,7 +130,19 @@ func (m *Manager) Routes() []hostapi.Handler {
 		hostapi.Handle(applications.AllPeersRoute, hostapi.NoRequest(m.serveAllPeers)),
 		hostapi.Handle(brokenRoute, hostapi.NoRequest(m.serveBroken)),
 		hostapi.Handle(applications.ChangeRoute, m.changeApplications),
+		hostapi.Handle(applications.EndHoldRoute, func(ctx context.Context, _ hostapi.None) (hostapi.None, error) {
+			return hostapi.None{}, endHold(ctx, m.Records)
+		}),
 	}
+}
+
+// endHold empties the LostChanges. It keeps their key, whose existence says that the cluster was restored.
+func endHold(ctx context.Context, store records.Store) error {
+	return records.Update(ctx, store, applications.LostChangesKey, func(lost *applications.LostChanges) (bool, error) {
+		isHolding := !lost.UnknownAt.IsZero() || len(lost.Versions) > 0
+		*lost = applications.LostChanges{}
+		return isHolding, nil
+	})
 }
 
 func (m *Manager) changeApplications(ctx context.Context, q applications.ChangeRequest) ([]applications.Status, error) {

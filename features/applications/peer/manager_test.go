@@ -23,4 +23,8 @@ func TestReadHistory_HasWhatARestoreStored(t *testing.T) {
 	if got, err := readHistory(t.Context(), client, store, false); err != nil || !got.IsRestored || !got.Lost.UnknownAt.Equal(restoredAt) {
 		t.Errorf("got %+v, %v, want a restore at %v", got, err, restoredAt)
 	}
+	must(t, endHold(t.Context(), store))
+	if got, err := readHistory(t.Context(), client, store, false); err != nil || !got.IsRestored || !got.Lost.UnknownAt.IsZero() {
+		t.Errorf("got %+v, %v after the hold was ended, want a restored cluster without lost changes", got, err)
+	}
 }

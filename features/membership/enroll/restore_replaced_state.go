@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
+	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/features/restore/restorestate"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -109,8 +110,8 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 		printf("This host has no data that is newer than the snapshot. Afterwards, repeat any later revocation, replacement of a key,\n" +
 			"retirement of CAs and change of the fencing settings, and add later bundles again. Services and network policies\n" +
 			"ignore each pod until its node reports its address.\n")
-		printf("The next version that you install of any application may have run after the snapshot, so its Jobs and hooks wait\n" +
-			"until you start or skip them. The installation and `controld applications` print the commands.\n")
+		printf("Any version of an application that you install may have run after the snapshot, so its Jobs and hooks wait until\n"+
+			"you start or skip them. The installation prints the commands. This lasts until you end it:\n%s.\n", applications.EndHoldAdvice)
 		printf("Passwords and keys that charts generated after the snapshot are lost. An application that is applied again may get\n" +
 			"other values than its volumes expect. Pods that are newer than the snapshot stop all at once.\n")
 		_, _, revertErr := tags.Restore(s, nil)
@@ -132,6 +133,6 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 	printList("These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
 	printList("These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
 		"the current volumes. To keep that version, install it, or remove a newer application, on each peer\n"+
-		"that has it. Installing it is a downgrade, which runs its Jobs and hooks again", reapplied)
+		"that has it, after the restore. Its Jobs and hooks then wait until you start or skip them", reapplied)
 	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr)
 }

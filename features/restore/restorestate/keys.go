@@ -90,7 +90,7 @@ func CarryForward(ctx context.Context, restored, replaced *store.Store, snapshot
 	}
 	names, hooksErr := keepFinishedHooks(ctx, restored, replaced, keys)
 	if len(names) > 0 {
-		kept = append(kept, "finished hook Jobs of the applications "+strings.Join(names, ", "))
+		kept = append(kept, "which Jobs and Helm hooks have finished in the applications "+strings.Join(names, ", "))
 	}
 	return kept, errors.Join(err, hooksErr)
 }

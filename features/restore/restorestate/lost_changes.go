@@ -35,12 +35,9 @@ func NoteLostApplicationChanges(ctx context.Context, restored, replaced *store.S
 
 func readLostChanges(ctx context.Context, restored, replaced *store.Store, keys Keyring, now time.Time) (applications.LostChanges, error) {
 	var lost applications.LostChanges
-	for _, s := range []*store.Store{restored, replaced} {
-		var earlier applications.LostChanges
-		if _, err := (records.Store{Local: s}).Get(applications.LostChangesKey, &earlier); err != nil {
-			return lost, err
-		}
-		lost.Merge(earlier)
+	// The snapshot's own entry is not read, because it may have a hold that the operator has ended since.
+	if _, err := (records.Store{Local: replaced}).Get(applications.LostChangesKey, &lost); err != nil {
+		return lost, err
 	}
 	err := forEachRecord(replaced, func(kv *mvccpb.KeyValue) error {
 		latest, latestErr := keys.readRecord(ctx, kv)
