@@ -40,7 +40,7 @@ func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
 	case pods.CreateSandbox:
 		w.createSandbox(ctx, in.Pod, a)
 	case pods.PullImage:
-		w.pullImage(ctx, in.Pod, a, tagWait(in, a.Container))
+		w.pullImage(ctx, in.Pod, a, mustAwaitTagCheck(in, a.Container))
 	case pods.StartContainer:
 		w.startContainer(ctx, in, a)
 	case pods.LimitPod:
@@ -214,7 +214,7 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 
 // pullImage sees, aside, that a container's image and those it mounts as volumes
 // are there.
-func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action, wait time.Duration) {
+func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action, awaitsTagCheck bool) {
 	c := containerOf(pod, a.Container)
 	w.lock(func() { w.known.Pulling[a.Container] = true })
 	w.aside(func() {
@@ -228,7 +228,7 @@ func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action, wait
 		sandbox := func() *runtimeapi.PodSandboxConfig { return w.sandboxConfig(pod, 0) }
 		for _, im := range append(w.deps.parts.MissingImages(pod, c), v1.ImageVolumeSource{Reference: c.Image, PullPolicy: c.ImagePullPolicy}) {
 			image = im.Reference
-			if got, err = w.deps.images.ensure(ctx, pod, c.Name, im, secrets, sandbox, wait); err != nil {
+			if got, err = w.deps.images.ensure(ctx, pod, c.Name, im, secrets, sandbox, awaitsTagCheck); err != nil {
 				break
 			}
 			if got.IsCheckDue {

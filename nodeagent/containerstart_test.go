@@ -66,7 +66,7 @@ func TestEnsureImage_WaitsForARunningImport(t *testing.T) {
 	<-began
 	n.watch.onPodAddedOrChanged(p)
 	sandbox := func() *runtimeapi.PodSandboxConfig { return n.workers.get(p.UID).sandboxConfig(p, 0) }
-	if got, err := n.images.ensure(ctx, p, "a", v1.ImageVolumeSource{Reference: "app:1", PullPolicy: v1.PullNever}, images.Secrets{}, sandbox, 0); err != nil || got.Image.GetId() != "app" {
+	if got, err := n.images.ensure(ctx, p, "a", v1.ImageVolumeSource{Reference: "app:1", PullPolicy: v1.PullNever}, images.Secrets{}, sandbox, false); err != nil || got.Image.GetId() != "app" {
 		t.Errorf("got %v and %v, want the imported image", got, err)
 	}
 }

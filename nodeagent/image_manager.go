@@ -49,10 +49,10 @@ type imageManager struct {
 const importWaitBeforePull = time.Minute
 
 // ensure makes an image available according to its pull policy, and waits for a running import that may provide it.
-// sandbox returns the sandbox configuration for a pull. wait is the result of tagWait.
+// sandbox returns the sandbox configuration for a pull. awaitsTagCheck is the result of mustAwaitTagCheck.
 func (m *imageManager) ensure(
 	ctx context.Context, pod *v1.Pod, container string, im v1.ImageVolumeSource, secrets images.Secrets,
-	sandbox func() *runtimeapi.PodSandboxConfig, wait time.Duration,
+	sandbox func() *runtimeapi.PodSandboxConfig, awaitsTagCheck bool,
 ) (images.Outcome, error) {
 	use := containerImage{container: container, image: im.Reference}
 	ensure := func() (images.Outcome, error) {
@@ -72,10 +72,13 @@ func (m *imageManager) ensure(
 	if err != nil {
 		return images.Outcome{}, err
 	}
-	if out.IsCheckDue && wait > 0 {
-		out = m.awaitTagCheck(ctx, wait, im.Reference, out, func(cached images.Outcome) images.Outcome {
+	if out.IsCheckDue && awaitsTagCheck {
+		out, err = m.awaitTagCheck(ctx, pod, use, out, func(cached images.Outcome) images.Outcome {
 			return m.puller.PullRestored(ctx, im.Reference, cached, secrets, sandbox(), m.pullingEvent(pod, use))
 		})
+		if err != nil {
+			return images.Outcome{}, err
+		}
 	}
 	m.reportRestoreError(pod, use, out)
 	msg := fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", im.Reference)

@@ -3,7 +3,6 @@ package nodeagent
 import (
 	"context"
 	"fmt"
-	"time"
 
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -13,17 +12,11 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// newContainerTagWait is how long a new container waits for a peer to say whether a restore has moved its tag. Peers are
-// busiest right after a restore.
-const newContainerTagWait = time.Minute
-
-// tagWait returns how long the start of a container waits for that answer, beyond the first attempt. Whatever must start
-// without a control plane does not wait.
-func tagWait(in pods.Input, container string) time.Duration {
-	if in.Newest(container) != nil || checkpoint.Offline(in.Pod) || pods.Static(in.Pod) {
-		return 0
-	}
-	return newContainerTagWait
+// mustAwaitTagCheck reports whether the start of a container waits until a peer says whether a restore has moved its tag.
+// A first start does, because the content that it starts with cannot be taken back. A container that has run before, and
+// whatever must start without a control plane, continues with the node's content.
+func mustAwaitTagCheck(in pods.Input, container string) bool {
+	return in.Newest(container) == nil && !checkpoint.Offline(in.Pod) && !pods.Static(in.Pod)
 }
 
 // containerImage is an image that a container runs or mounts.
@@ -43,7 +36,8 @@ func (w *worker) checkTagLater(ctx context.Context, pod *v1.Pod, use containerIm
 }
 
 // completeTagCheck keeps asking whether a restore has moved the tag of an image that is used unchecked. It then pulls the
-// restored content for the next start. Like the kubelet, noded restarts no container for a moved tag.
+// restored content for the next start. Like the kubelet, noded restarts no container for a moved tag: the restored
+// content is older, and may not be able to read what the container has written.
 func (m *imageManager) completeTagCheck(
 	ctx context.Context, pod *v1.Pod, use containerImage, cached images.Outcome, sandbox func() *runtimeapi.PodSandboxConfig,
 ) {
@@ -62,17 +56,21 @@ func (m *imageManager) completeTagCheck(
 	}
 }
 
-// awaitTagCheck completes an outcome with IsCheckDue, unless no peer answers within wait.
+// awaitTagCheck completes an outcome with IsCheckDue. It returns an error only if ctx ends first.
 func (m *imageManager) awaitTagCheck(
-	ctx context.Context, wait time.Duration, image string, cached images.Outcome, pullRestored func(images.Outcome) images.Outcome,
-) images.Outcome {
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	isRolledBack, err := m.puller.AwaitTagCheck(ctx, image, cached.Image)
-	if cached.IsCheckDue = err != nil; isRolledBack {
-		return pullRestored(cached)
+	ctx context.Context, pod *v1.Pod, use containerImage, cached images.Outcome, pullRestored func(images.Outcome) images.Outcome,
+) (images.Outcome, error) {
+	m.events.container(pod, use.container, v1.EventTypeNormal, "CheckingImageTag", fmt.Sprintf(
+		"Waiting for a peer to say whether a restore has moved the tag of image %q. If this takes long, see `controld status`.", use.image))
+	isRolledBack, err := m.puller.AwaitTagCheck(ctx, use.image, cached.Image)
+	if err != nil {
+		return images.Outcome{}, err
 	}
-	return cached
+	cached.IsCheckDue = false
+	if isRolledBack {
+		return pullRestored(cached), nil
+	}
+	return cached, nil
 }
 
 func (m *imageManager) reportRestoreError(pod *v1.Pod, use containerImage, out images.Outcome) {

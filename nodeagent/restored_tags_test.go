@@ -49,7 +49,7 @@ func TestPullImage_RestoredTagWithALatePeer(t *testing.T) {
 		wantStartWithin   time.Duration
 	}{
 		{name: "new pod and a busy peer", outage: 20 * time.Second, want: restoredContent, wantStartWithin: time.Minute},
-		{name: "new pod and a long outage", outage: time.Hour, want: newerContent, wantStartWithin: 2 * time.Minute},
+		{name: "new pod and a long outage", outage: time.Hour, want: restoredContent, wantStartWithin: time.Hour + time.Minute},
 		{name: "boot without a peer", outage: time.Hour, isOffline: true, want: newerContent, wantStartWithin: 3 * time.Second},
 		{name: "restart without a peer", outage: time.Hour, hasRun: true, want: newerContent, wantStartWithin: 3 * time.Second},
 	} {
@@ -81,7 +81,7 @@ func TestPullImage_RestoredTagWithALatePeer(t *testing.T) {
 					},
 				}
 				w := newWorker(known.deps, known.ref)
-				w.pullImage(t.Context(), in.Pod, pods.Action{Container: container.Name}, tagWait(in, container.Name))
+				w.pullImage(t.Context(), in.Pod, pods.Action{Container: container.Name}, mustAwaitTagCheck(in, container.Name))
 				<-time.After(c.wantStartWithin)
 				w.lock(func() {
 					if got := w.images[container.Name].GetId(); got != c.want {

@@ -90,7 +90,7 @@ type podImages interface {
 	pullSecrets(context.Context, *v1.Pod) images.Secrets
 	ensure(
 		ctx context.Context, pod *v1.Pod, container string, im v1.ImageVolumeSource, secrets images.Secrets,
-		sandbox func() *runtimeapi.PodSandboxConfig, wait time.Duration,
+		sandbox func() *runtimeapi.PodSandboxConfig, awaitsTagCheck bool,
 	) (images.Outcome, error)
 	completeTagCheck(ctx context.Context, pod *v1.Pod, use containerImage, cached images.Outcome, sandbox func() *runtimeapi.PodSandboxConfig)
 }

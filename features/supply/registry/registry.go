@@ -197,6 +197,12 @@ func (s *Server) serveManifest(q request) error {
 	if !ok {
 		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.imageReference())
 	}
+	// New containers wait for this header, so it is also sent if the manifest cannot be read.
+	h := q.w.Header()
+	h.Set(relay.RestoredDigestHeader, "")
+	if c.IsRestored(q.imageReference()) {
+		h.Set(relay.RestoredDigestHeader, d.String())
+	}
 	b, err := s.exposedBlobs(q.Context(), c).Manifest(d)
 	if err != nil {
 		return err
@@ -205,13 +211,9 @@ func (s *Server) serveManifest(q request) error {
 	if err != nil {
 		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.imageReference(), err)
 	}
-	h := q.w.Header()
 	h.Set("Content-Type", m.MediaType)
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	h.Set("Docker-Content-Digest", d.String())
-	if c.IsRestored(q.imageReference()) {
-		h.Set(relay.RestoredDigestHeader, d.String())
-	}
 	_, _ = q.w.Write(b) // fails only if the client has disconnected
 	return nil
 }

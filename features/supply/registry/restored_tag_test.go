@@ -2,6 +2,8 @@ package registry
 
 import (
 	"net/http"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/features/supply"
@@ -50,4 +52,11 @@ func TestManifest_NamesRestoredContentUntilTheTagMoves(t *testing.T) {
 	want("after the tag has moved", "")
 	push(saved)
 	want("after the tag has moved back", "")
+
+	version, err = p.Records.Get(supply.Dir+"items/"+tag, &item)
+	Must(t, err)
+	item.RestoredRoot = item.Root
+	Must(t, p.Records.Write(t.Context(), map[string]any{supply.Dir + "items/" + tag: item, supply.Dir + "changed": "restored again"}, version))
+	Must(t, os.Remove(filepath.Join(p.Dir, item.Root.Algorithm().String(), item.Root.Encoded())))
+	want("when the manifest is lost", saved.Root.Digest.String())
 }

@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// RestoredDigestHeader is on the registry's response for a tag whose content a restore of the cluster has set. It holds the
-// digest of that content.
+// RestoredDigestHeader is on the registry's response for a tag in the supply, also on an error. It holds the digest of the
+// tag's content if a restore of the cluster has set that, and is otherwise empty.
 const RestoredDigestHeader = "Tripod-Restored-Digest"
 
 // RestoredDigest asks the peer registry at registryURL for the RestoredDigestHeader of a tag, which is given as
-// REGISTRY/PATH:TAG. It returns "" if the tag has none, and an error if the peer does not answer or cannot tell.
+// REGISTRY/PATH:TAG. It returns "" if no restore has set the tag, and an error if the peer does not answer or cannot tell.
 func RestoredDigest(ctx context.Context, peer *http.Client, registryURL, tag string) (string, error) {
 	registry, name, _ := strings.Cut(tag, "/")
 	path, version, _ := strings.Cut(name, ":")
@@ -27,7 +27,8 @@ func RestoredDigest(ctx context.Context, peer *http.Client, registryURL, tag str
 		return "", err
 	}
 	defer response.Body.Close()
-	if response.StatusCode >= http.StatusInternalServerError || response.StatusCode == http.StatusTooManyRequests {
+	isFailing := response.StatusCode >= http.StatusInternalServerError || response.StatusCode == http.StatusTooManyRequests
+	if isFailing && len(response.Header.Values(RestoredDigestHeader)) == 0 {
 		return "", fmt.Errorf("look up image %s: %s", tag, response.Status)
 	}
 	return response.Header.Get(RestoredDigestHeader), nil
