@@ -40,6 +40,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
 	"github.com/tripod-cluster/tripod/features/security/peer/hardening"
 	"github.com/tripod-cluster/tripod/features/security/peer/snapshotkeys"
+	"github.com/tripod-cluster/tripod/features/supply"
 	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
 	"github.com/tripod-cluster/tripod/features/upgrade/minorupgrade"
 	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
@@ -53,6 +54,7 @@ func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manage
 	return snapshots.New(p, snapshot.Config{
 		Dir: p.Config.SnapshotDirectory, Interval: time.Duration(p.Config.SnapshotInterval), Keep: p.Config.SnapshotKeep,
 		Store: p.Store, Peer: p.Identity.ID, Destinations: snapshot.Destinations(&p.Config), Log: p.Log, Registerer: reg,
+		UrgentPrefix: supply.RevokedKeysPrefix,
 		Verify: func(ctx context.Context, path string) (snapshot.Report, error) {
 			return snapshotkeys.Verify(ctx, p.Config, path, false, nil)
 		},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
@@ -27,7 +28,7 @@ const (
 	retryAfter = 5 * time.Minute
 )
 
-// Config says what a Schedule does. All fields but Peer, Destinations, Verify,
+// Config says what a Schedule does. All fields but Peer, UrgentPrefix, Destinations, Verify,
 // Clock, Log and Registerer are required.
 type Config struct {
 	Dir      string
@@ -41,6 +42,8 @@ type Config struct {
 	Origin func() etcddb.Origin
 	// Ready tells whether the local state is worth a snapshot: it has caught up.
 	Ready func() bool
+	// UrgentPrefix covers the keys whose changes must not wait for the interval, because the loss of all peers would undo them.
+	UrgentPrefix string
 	// Uploads tells whether this peer copies to the destinations.
 	Uploads      func() bool
 	Destinations []Destination
@@ -157,13 +160,32 @@ func neverWritten(s *store.Store) bool { return s.Revision() <= 1 }
 // due tells whether the next one is to be taken.
 func (s *Schedule) due() bool {
 	all, err := s.dir.list()
+	own := filterByCluster(s.cluster(), all)
+	isUrgent := s.lacksUrgentChange(own)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
 	if err == nil { // else taking one will say what is wrong
-		s.rhythm.observeSnapshotFiles(now, s.cfg.Clock(), filterByCluster(s.cluster(), all))
+		s.rhythm.observeSnapshotFiles(now, s.cfg.Clock(), own)
 	}
-	return s.rhythm.due(now)
+	return s.rhythm.due(now) || isUrgent && !s.rhythm.isPausing(now)
+}
+
+// lacksUrgentChange reports whether a key under UrgentPrefix is newer than all scheduled snapshots. Manual ones do not count,
+// because they are not copied to the destinations.
+func (s *Schedule) lacksUrgentChange(own []snapshotapi.File) bool {
+	if s.cfg.UrgentPrefix == "" {
+		return false
+	}
+	var saved int64
+	for _, f := range own {
+		if f.Kind == snapshotapi.Auto {
+			saved = max(saved, f.Revision)
+		}
+	}
+	prefix := []byte(s.cfg.UrgentPrefix)
+	keys, err := s.cfg.Store.Range(&pb.RangeRequest{Key: prefix, RangeEnd: append(prefix, 0xff), KeysOnly: true, MinModRevision: saved + 1})
+	return err == nil && len(keys.Kvs) > 0
 }
 
 // cluster is the one whose snapshots are taken.

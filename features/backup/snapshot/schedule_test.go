@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -28,6 +30,33 @@ func TestSchedule_TakesNoSnapshotOfAnEmptyStore(t *testing.T) {
 			cancel()
 			if got := s.Status()[0].Count; err != nil || got != want {
 				t.Errorf("at revision %d: got %d snapshots and error %v, want %d", state.Revision(), got, err, want)
+			}
+		}
+	})
+}
+
+func TestSchedule_UrgentChangeGetsOneEarlySnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state, always := sample(t, 1), func() bool { return true }
+		s, err := New(Config{
+			Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Interval: time.Hour, Keep: 10, Store: state, UrgentPrefix: "/revoked/",
+			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 1} }, Ready: always, Uploads: always,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, step := range []struct {
+			key  string
+			want int
+		}{{key: "/first", want: 1}, {key: "/other", want: 1}, {key: "/revoked/a", want: 2}, {key: "/other", want: 2}} {
+			if err := state.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(step.key)}}).Err; err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*retryAfter+time.Minute)
+			err := s.Run(ctx)
+			cancel()
+			if got := s.Status()[0].Count; err != nil || got != step.want {
+				t.Errorf("after a write of %s: got %d snapshots and error %v, want %d", step.key, got, err, step.want)
 			}
 		}
 	})

@@ -39,13 +39,14 @@ func (r *snapshotTimer) observeSnapshotFiles(now, wallClock time.Time, own []sna
 	r.knownSnapshots = known
 }
 
-// due reports whether a snapshot should be taken at now. Every attempt is followed by a pause, whether or not it
-// succeeded.
+// due reports whether a snapshot should be taken at now.
 func (r *snapshotTimer) due(now time.Time) bool {
-	if !r.lastAttempt.IsZero() && now.Sub(r.lastAttempt) < min(retryAfter, r.interval) {
-		return false
-	}
-	return r.lastSnapshot.IsZero() || now.Sub(r.lastSnapshot) >= r.interval
+	return !r.isPausing(now) && (r.lastSnapshot.IsZero() || now.Sub(r.lastSnapshot) >= r.interval)
+}
+
+// isPausing reports whether now is in the pause that follows every attempt, whether or not it succeeded.
+func (r *snapshotTimer) isPausing(now time.Time) bool {
+	return !r.lastAttempt.IsZero() && now.Sub(r.lastAttempt) < min(retryAfter, r.interval)
 }
 
 // recordSnapshot records that a snapshot was taken at now.
