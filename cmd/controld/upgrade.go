@@ -229,11 +229,25 @@ func upgradeStatusCommand() *cobra.Command {
 func describeUpgradeTarget(p upgrade.Plan) string {
 	switch {
 	case p.Back:
-		return "the earlier packages"
+		return "the earlier packages" + describeEarlierVersions(p)
 	case p.System:
 		return "the system updates"
 	}
 	return p.To
+}
+
+// describeEarlierVersions lists in parentheses the versions of Tripod that the hosts had before a plan, if it changes them.
+func describeEarlierVersions(p upgrade.Plan) string {
+	var versions []string
+	for _, h := range p.Hosts {
+		if version := cmp.Or(h.Before["controld"], h.Before["noded"]); version != "" && !slices.Contains(versions, version) {
+			versions = append(versions, version)
+		}
+	}
+	if len(versions) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(versions, ", ") + ")"
 }
 
 func describeUpgradeStage(p upgrade.Plan) string {

@@ -46,3 +46,12 @@ func TestUpgradePause_FailsOnlyAfterAFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestDescribeUpgradeTarget_NamesTheVersionsOfARollback(t *testing.T) {
+	p := upgrade.Plan{Back: true, Hosts: []upgrade.Host{
+		{Before: map[string]string{"noded": "0.2.1"}}, {Before: map[string]string{"controld": "0.2.0"}}, {Before: map[string]string{"noded": "0.2.0"}},
+	}}
+	if got, want := describeUpgradeTarget(p), "the earlier packages (0.2.1, 0.2.0)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -18,7 +18,7 @@ func printDiskPoolRows(all []disks.Pool, row func(k, format string, args ...any)
 		case p.Method == disks.LVM:
 			row("pool "+p.Name, "%s free of %s; %s, LVM logical volumes in %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), count, p.Where)
 		case p.Capacity == 0:
-			row("pool "+p.Name, "0 bytes free of 0 bytes; all free space in %s is reserved for the host: free space on that disk, lower the eviction thresholds, or use another disk", p.Where)
+			row("pool "+p.Name, "0 bytes free of 0 bytes; all free space in %s is reserved for the host", p.Where)
 		case p.OvercommitRatio > 1:
 			row("pool "+p.Name, "%s free of %s, with overcommitRatio %d; %s, files in %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), p.OvercommitRatio, count, p.Where)
 		default:

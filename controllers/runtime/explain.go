@@ -81,7 +81,7 @@ func podWaits(pod *corev1.Pod) *Wait {
 		case s.State.Waiting != nil && s.State.Waiting.Reason != "PodInitializing":
 			why := because(s.State.Waiting.Reason, s.State.Waiting.Message)
 			if why == "ContainerCreating" { // a volume, the network or an image: kubelet tells by events alone
-				why += "; if this takes long, see the pod's events for the cause"
+				why += fmt.Sprintf("; if this takes long, `kubectl -n %s describe pod %s` shows the cause", pod.Namespace, pod.Name)
 			}
 			return wait(node, "to start: container %s: %s", s.Name, why)
 		case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:

@@ -71,7 +71,9 @@ func (s *Step) planVolume(saved, live *State) {
 		s.Warning = fmt.Sprintf("its volume %s now belongs to PVC %s/%s, so it stays Pending: release that volume, or delete this PVC and create a new one", name, is.Spec.ClaimRef.Namespace, is.Spec.ClaimRef.Name)
 	case was != nil && was.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete:
 		delete(section(s.toCreate, "spec"), "volumeName")
-		s.Warning = fmt.Sprintf("its volume %s was deleted, so it gets a new volume without the old data: restore the data from your volume backup", name)
+		s.Warning = fmt.Sprintf("its volume %s was deleted, so it gets a new volume without the old data: "+
+			"if a backup set has that, delete the PVC and its pods, and run `controld backup restore SET -n %s --pvc %s`",
+			name, text(s.toCreate, "metadata", "namespace"), text(s.toCreate, "metadata", "name"))
 		if source := text(s.toCreate, "spec", "dataSourceRef", "name"); source != "" {
 			s.warn("the new volume is filled from the data source %s, and the PVC stays Pending while that is missing", source)
 		}

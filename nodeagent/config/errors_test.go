@@ -24,7 +24,7 @@ func TestParse_ErrorMessages(t *testing.T) {
 		"containerLogMaxSize: 10m":                              {"containerLogMaxSize", "such as 10Mi"},
 		"containerLogMaxFiles: 1":                               {"containerLogMaxFiles", "2 or more"},
 		"podPidsLimit: 1":                                       {"podPidsLimit: 1 is too few", "10 or more"},
-		"proxy: ipvs":                                           {`proxy: "ipvs" should be a section`},
+		"proxy: ipvs":                                           {`proxy: "ipvs" should be a section`, "with the keys "},
 		"proxy: {masqueradeAll: 'no'}":                          {`proxy.masqueradeAll: "no" should be true or false`},
 		"capacity: {cpu: [2]}":                                  {"capacity.cpu: [2] should be a quantity"},
 		"storage: {pools: [{name: 3}]}":                         {"storage.pools[0].name: 3 should be text"},

@@ -26,7 +26,11 @@ func printBackup(out io.Writer, s *sitebackup.Status, now time.Time) {
 		} else if v.Method == sitebackup.MethodLive {
 			note = " (copied while in use)"
 		}
-		fmt.Fprintf(out, "  volume %s: %s%s\n", v.Key(), backupAge(v.LastGood, now), note)
+		age := backupAge(v.LastGood, now)
+		if v.LastGood.IsZero() { // A set may have an earlier PVC of this name.
+			age = "not saved since the PVC was created"
+		}
+		fmt.Fprintf(out, "  volume %s: %s%s\n", v.Key(), age, note)
 	}
 	if more := len(volumes) - maxVolumes; more > 0 {
 		fmt.Fprintf(out, "  and %d more: see `controld backup status`\n", more)

@@ -15,8 +15,10 @@ func TestPrintBackup_ShowsTheOldestVolumesFirst(t *testing.T) {
 	printBackup(&out, &sitebackup.Status{Destination: "disk", State: sitebackup.State{LastGood: old}, Volumes: []sitebackup.VolumeStatus{
 		{Claim: sitebackup.Claim{Namespace: "a", Name: "dump"}, Outcome: sitebackup.Saved, Method: sitebackup.MethodLive, LastGood: now.Add(-time.Minute)},
 		{Claim: sitebackup.Claim{Namespace: "b", Name: "data"}, Outcome: sitebackup.Failed, LastGood: old},
+		{Claim: sitebackup.Claim{Namespace: "c", Name: "restored"}},
 	}}, now)
 	const want = `last complete backup (disk): 3 days ago; last verified: never
+  volume c/restored: not saved since the PVC was created
   volume b/data: 3 days ago (left out: failed)
   volume a/dump: 1 minute ago (copied while in use)
 `

@@ -136,7 +136,8 @@ func (sc statusCollector) status() Status {
 		Pools: sc.storage.driver.Pools(context.Background()).Pools, ClientCert: sc.certs.Client.Expiry(), ServingCert: sc.certs.Serving.Expiry()}
 	s.Others = slices.Concat(sc.networks.Conflicts(sc.addresses.IPs), s.Others)
 	s.Silent, s.Supply = sc.failureDetector.Silent(), sc.supply.Problem()
-	s.Missing, s.Unstages = sc.storage.driver.Missing(), sc.csi.volumes.BlockedUnstages()
+	s.Missing = sc.storage.driver.Missing(func(handle string) bool { return sc.csi.volumes.IsNeeded(disks.Driver, handle) })
+	s.Unstages = sc.csi.volumes.BlockedUnstages()
 	s.Policies = sc.policy.enforcer.Status()
 	s.Fencing, s.FrozenPods = sc.agent.FencingProblems(), sc.agent.FrozenPods()
 	s.Pressures, s.Absent = sc.agent.Pressures(), text(sc.agent.RegistrationError())

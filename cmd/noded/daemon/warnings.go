@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/health"
 )
 
@@ -71,8 +72,13 @@ func (s Status) componentWarnings(now time.Time) []health.Warning {
 	add(health.ImageArchiveInvalid, s.Archives...)
 	add(health.HostNetworkConflict, s.Others...)
 	for _, pool := range s.Pools {
-		if pool.Message != "" {
+		switch {
+		case pool.Message != "":
 			w = append(w, health.New(health.StoragePoolFailing, s.Node, pool.Message).WithSubject(pool.Name))
+		case pool.Capacity == 0 && pool.Method == disks.Image: // It is only advice, because a node need not have volumes.
+			w = append(w, health.Newf(health.HostSettingRisky, s.Node, "no PVC can be provisioned in pool %s, because all free space in %s is "+
+				"reserved for the host: free space on that disk, lower evictionHard in /etc/noded/noded.yaml, or use another disk",
+				pool.Name, pool.Where).WithSubject(pool.Name))
 		}
 	}
 	add(health.VolumeMissing, s.Missing...)

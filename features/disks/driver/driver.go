@@ -49,7 +49,7 @@ type Driver struct {
 	locks disks.NameLocks // serializes staging and publishing per volume
 
 	mu                     sync.Mutex
-	missingVolumesByHandle map[string]missingVolume // by handle
+	missingVolumesByHandle map[string]string // the message for each
 }
 
 // New returns a driver for the configured pools.

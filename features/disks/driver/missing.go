@@ -4,14 +4,9 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/tripod-cluster/tripod/api/disks"
 )
-
-// missingVolumeTTL is how long a volume is reported as missing after a pod last requested it. The node agent retries every 15
-// seconds, so an entry expires only after its pod is gone.
-const missingVolumeTTL = 2 * time.Minute
 
 // lookUpVolume looks up a volume that a pod needs, and its pool. It records the volume as missing if it does not exist or its
 // pool is no longer configured. A pool whose disk is unavailable reports that in its own status.
@@ -27,19 +22,13 @@ func (d *Driver) lookUpVolume(ctx context.Context, handle string) (b disks.Backe
 	defer d.mu.Unlock()
 	if missing {
 		if d.missingVolumesByHandle == nil {
-			d.missingVolumesByHandle = map[string]missingVolume{}
+			d.missingVolumesByHandle = map[string]string{}
 		}
-		d.missingVolumesByHandle[handle] = missingVolume{err.Error(), time.Now()}
+		d.missingVolumesByHandle[handle] = err.Error()
 	} else {
 		delete(d.missingVolumesByHandle, handle)
 	}
 	return b, v, err
-}
-
-// missingVolume records a failed lookup of a volume that a pod needs.
-type missingVolume struct {
-	message       string
-	lastRequested time.Time
 }
 
 func (d *Driver) missingVolumeError(ctx context.Context, b disks.Backend, handle string) error {
@@ -47,12 +36,13 @@ func (d *Driver) missingVolumeError(ctx context.Context, b disks.Backend, handle
 }
 
 // Missing returns a message, including the remedy, for each missing volume that a pod on this node is waiting for.
-func (d *Driver) Missing() (out []string) {
+// isNeeded reports whether a pod still needs the volume with a handle.
+func (d *Driver) Missing(isNeeded func(handle string) bool) (out []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.missingVolumesByHandle, func(_ string, m missingVolume) bool { return time.Since(m.lastRequested) > missingVolumeTTL })
+	maps.DeleteFunc(d.missingVolumesByHandle, func(handle, _ string) bool { return !isNeeded(handle) })
 	for _, handle := range slices.Sorted(maps.Keys(d.missingVolumesByHandle)) {
-		out = append(out, d.missingVolumesByHandle[handle].message)
+		out = append(out, d.missingVolumesByHandle[handle])
 	}
 	return out
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
@@ -17,6 +16,7 @@ import (
 func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
 	prerequisite.LoopDevices(t)
 	dir, staging := t.TempDir(), t.TempDir()
+	isNeeded := func(string) bool { return true }
 	synctest.Test(t, func(t *testing.T) {
 		d := newDriver(dir)
 		stage := func() error {
@@ -33,8 +33,8 @@ func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
 		}
 		_, grow := d.ControllerExpandVolume(t.Context(), &csi.ControllerExpandVolumeRequest{VolumeId: "default/v", CapacityRange: &csi.CapacityRange{RequiredBytes: 1}})
 		_, snap := d.CreateSnapshot(t.Context(), &csi.CreateSnapshotRequest{SourceVolumeId: "default/v", Name: "s"})
-		if len(d.Missing()) > 0 {
-			t.Errorf("got missing volumes %q, want none before a pod requests one", d.Missing())
+		if len(d.Missing(isNeeded)) > 0 {
+			t.Errorf("got missing volumes %q, want none before a pod requests one", d.Missing(isNeeded))
 		}
 		for operation, err := range map[string]error{"staging": stage(), "growing": grow, "a snapshot": snap} {
 			if disks.CodeOf(err) != disks.NotFound {
@@ -42,27 +42,26 @@ func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
 			}
 			checkMessage(operation, err.Error())
 		}
-		if m := d.Missing(); len(m) != 1 {
+		if m := d.Missing(isNeeded); len(m) != 1 {
 			t.Fatalf("got missing volumes %q, want one", m)
 		}
-		checkMessage("the node", d.Missing()[0])
-		time.Sleep(missingVolumeTTL + time.Second) // no more requests, as after the pod's deletion
-		if m := d.Missing(); len(m) > 0 {
-			t.Fatalf("got missing volumes %q, want none after the TTL", m)
+		checkMessage("the node", d.Missing(isNeeded)[0])
+		if m := d.Missing(func(string) bool { return false }); len(m) > 0 {
+			t.Fatalf("got missing volumes %q, want none after the pod's deletion", m)
 		}
 	})
 	d := newDriver(dir)
-	if _, _, _, err := d.lockAndOpenVolume(t.Context(), "staged", "default/v", volumeCapability(""), nil); err == nil || len(d.Missing()) != 1 {
-		t.Fatalf("got %v and missing volumes %q, want an error and one entry", err, d.Missing())
+	if _, _, _, err := d.lockAndOpenVolume(t.Context(), "staged", "default/v", volumeCapability(""), nil); err == nil || len(d.Missing(isNeeded)) != 1 {
+		t.Fatalf("got %v and missing volumes %q, want an error and one entry", err, d.Missing(isNeeded))
 	}
-	if _, _, _, err := d.lockAndOpenVolume(t.Context(), "staged", "fast/v", volumeCapability(""), nil); err == nil || len(d.Missing()) != 2 || !strings.Contains(d.Missing()[1], "has no pool fast") {
-		t.Fatalf("got %v and missing volumes %q, want an error and an entry for pool fast", err, d.Missing()) // the pool is no longer configured
+	if _, _, _, err := d.lockAndOpenVolume(t.Context(), "staged", "fast/v", volumeCapability(""), nil); err == nil || len(d.Missing(isNeeded)) != 2 || !strings.Contains(d.Missing(isNeeded)[1], "has no pool fast") {
+		t.Fatalf("got %v and missing volumes %q, want an error and an entry for pool fast", err, d.Missing(isNeeded)) // the pool is no longer configured
 	}
 	delete(d.missingVolumesByHandle, "fast/v")
 	createVolume(t, d, "v", "")
 	_, dev, done, err := d.lockAndOpenVolume(t.Context(), "staged", "default/v", volumeCapability(""), nil)
-	if err != nil || len(d.Missing()) > 0 {
-		t.Fatalf("got %v and missing volumes %q, want neither once the volume exists", err, d.Missing())
+	if err != nil || len(d.Missing(isNeeded)) > 0 {
+		t.Fatalf("got %v and missing volumes %q, want neither once the volume exists", err, d.Missing(isNeeded))
 	}
 	defer done()
 	if dev.Name() == "" {

@@ -46,12 +46,19 @@ func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error 
 		}
 	case t.Kind() == reflect.Struct:
 		m, ok := v.(map[string]any)
+		var names []string
+		for i := range t.NumField() {
+			name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
+			if name != "" && name != "-" {
+				names = append(names, name)
+			}
+			nested = append(nested, forms.typeErrors(strings.TrimPrefix(key+"."+name, "."), m[name], t.Field(i).Type)...)
+		}
 		if !ok {
 			want = "a section: lines of KEY: VALUE"
 		}
-		for i := range t.NumField() {
-			name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
-			nested = append(nested, forms.typeErrors(strings.TrimPrefix(key+"."+name, "."), m[name], t.Field(i).Type)...)
+		if !ok && key != "" && len(names) > 0 {
+			want += ", with the keys " + strings.Join(names, ", ")
 		}
 	case t.Kind() == reflect.Map:
 		m, ok := v.(map[string]any)

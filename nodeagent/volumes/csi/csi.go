@@ -225,6 +225,13 @@ func (m *Volumes) isDesired(v volume) bool {
 	return w != nil && w.pods[v.Pod.UID]
 }
 
+// IsNeeded reports whether a pod on this node has a driver's volume or waits for it.
+func (m *Volumes) IsNeeded(driver, handle string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.desiredByVolumeKey[key(driver, handle)] != nil
+}
+
 // removeDesiredVolumesOfPod records that a pod no longer needs any volume.
 func (m *Volumes) removeDesiredVolumesOfPod(uid types.UID) {
 	m.mu.Lock()
