@@ -68,6 +68,8 @@ type filter struct {
 	// A request reserves from bodies first and then from work, so that no two requests wait for each other.
 	bodies, work         *requestmemory.Budget
 	events, watchBuffers *requestmemory.Budget
+	// open is nil for nodes and the control plane, whose watches follow from the stored objects.
+	open *requestmemory.OpenRequests
 	// maxListMemory is the memory from which a list that is not streamed is refused.
 	maxListMemory int64
 }
@@ -79,6 +81,7 @@ func Filter(next http.Handler, c Config) http.Handler {
 		c.Memory = math.MaxInt64
 	}
 	users, system := newFilter(next, c), newFilter(next, c)
+	users.open = requestmemory.NewOpenRequests(c.Memory)
 	system.maxListMemory = math.MaxInt64 // A controller cannot follow the advice to ask for less.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if who, ok := request.UserFrom(r.Context()); ok && c.IsSystemUser(who) {
@@ -119,13 +122,19 @@ func (f *filter) serve(w http.ResponseWriter, r *http.Request, info *request.Req
 	case info.Verb == "watch":
 		ctx, release := requestmemory.WithWatchBuffers(r.Context(), f.watchBuffers)
 		defer release()
-		f.next.ServeHTTP(w, r.WithContext(requestmemory.WithWatch(ctx, f.events, w)))
+		return f.serveOpen(w, r.WithContext(requestmemory.WithWatch(ctx, f.events, w)))
 	case f.Server.LongRunningFunc(r, info): // A body that is proxied to a pod is not decoded.
-		f.next.ServeHTTP(w, r)
-	default:
-		return f.serveWithMemory(w, r, info)
+		return f.serveOpen(w, r)
 	}
-	return nil
+	return f.serveWithMemory(w, r, info)
+}
+
+func (f *filter) serveOpen(w http.ResponseWriter, r *http.Request) error {
+	if f.open == nil {
+		f.next.ServeHTTP(w, r)
+		return nil
+	}
+	return f.open.Serve(w, r, f.next)
 }
 
 func resourceOf(info *request.RequestInfo) schema.GroupResource {

@@ -197,3 +197,44 @@ func TestFilter_UsersCannotBlockTheControlPlane(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+func TestFilter_BoundsTheOpenRequestsOfAUser(t *testing.T) {
+	const attempts = 5000
+	for _, c := range []struct {
+		name, user       string
+		info             request.RequestInfo
+		minOpen, maxOpen int64
+	}{
+		{name: "watches", user: "a", info: request.RequestInfo{Verb: "watch"}, minOpen: 2000, maxOpen: 4096},
+		{name: "streams", user: "a", info: request.RequestInfo{Subresource: "proxy"}, minOpen: 2000, maxOpen: 4096},
+		{name: "the control plane", user: user.APIServerUser, info: request.RequestInfo{Verb: "watch"}, minOpen: attempts, maxOpen: attempts},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p, q := newSmallPeer(), testRequest{method: http.MethodGet, user: c.user, info: c.info}
+				var refused atomic.Int64
+				for range attempts {
+					go func() {
+						if p.send(t.Context(), q).Code == http.StatusTooManyRequests {
+							refused.Add(1)
+						}
+					}()
+				}
+				synctest.Wait()
+				open := p.running.Load()
+				if open < c.minOpen || open > c.maxOpen || open+refused.Load() != attempts {
+					t.Errorf("got %d open requests and %d with the status 429, want %d to %d open", open, refused.Load(), c.minOpen, c.maxOpen)
+				}
+				go p.send(t.Context(), testRequest{method: http.MethodGet, user: "other", info: c.info})
+				if synctest.Wait(); p.running.Load() != open+1 {
+					t.Error("another user's request was refused")
+				}
+				close(p.finish)
+				synctest.Wait()
+				if w := p.send(t.Context(), q); w.Code != http.StatusOK {
+					t.Errorf("got the status %d after the others have ended, want 200", w.Code)
+				}
+			})
+		})
+	}
+}

@@ -90,15 +90,18 @@ func WithWatch(ctx context.Context, events *Budget, response http.ResponseWriter
 }
 
 // SendEvent calls send, which encodes and writes the watch event of an object. For a large object, it first waits for memory,
-// and limits the time of the write. Nothing else bounds the number of watches whose clients do not read.
+// and limits the time of the write.
 func SendEvent(ctx context.Context, storedBytes int, send func() error) error {
 	memory := streamedCost * int64(storedBytes)
-	if memory <= Negligible {
+	if memory <= smallEventMemory {
 		return send()
 	}
 	w, ok := ctx.Value(watchKey{}).(*watch)
 	if !ok {
 		return send()
+	}
+	if memory <= Negligible {
+		return w.sendUnreserved(ctx, memory, send)
 	}
 	reservation := w.budget.NewReservation(ctx)
 	defer reservation.Release()
