@@ -62,15 +62,9 @@ func TestValidate_RefusesFilesPastALimit(t *testing.T) {
 }
 
 func TestCheckContents_LoadsStaticAdmissionManifests(t *testing.T) {
-	for plugin, kind := range map[string]string{
-		"ValidatingAdmissionWebhook": "WebhookAdmissionConfiguration",
-		"MutatingAdmissionWebhook":   "WebhookAdmissionConfiguration",
-		"ValidatingAdmissionPolicy":  "ValidatingAdmissionPolicyConfiguration",
-		"MutatingAdmissionPolicy":    "MutatingAdmissionPolicyConfiguration",
-	} {
+	for plugin, kind := range StaticManifestPlugins {
 		dir := t.TempDir()
-		const entry = "{name: %s, configuration: {apiVersion: apiserver.config.k8s.io/v1, kind: %s, staticManifestsDir: %s}}"
-		o := admissionOptions(t, fmt.Sprintf(entry, plugin, kind, dir))
+		o := admissionOptions(t, fmt.Sprintf(StaticManifestEntry, plugin, kind, dir))
 		if err := o.CheckContents(); err != nil {
 			t.Errorf("%s without manifests: got %v, want no error", plugin, err)
 		}

@@ -15,3 +15,14 @@ func (s *Server) ReloadedFiles() []ReloadedFile {
 		{Source: authorization.source, Upstream: o.Authorization.AuthorizationConfigurationFile, Update: authorization.update},
 	}
 }
+
+// StaticManifestPlugins has the kind of each plugin's configuration.
+var StaticManifestPlugins = map[string]string{
+	"ValidatingAdmissionWebhook": "WebhookAdmissionConfiguration",
+	"MutatingAdmissionWebhook":   "WebhookAdmissionConfiguration",
+	"ValidatingAdmissionPolicy":  "ValidatingAdmissionPolicyConfiguration",
+	"MutatingAdmissionPolicy":    "MutatingAdmissionPolicyConfiguration",
+}
+
+// StaticManifestEntry formats the entry of such a plugin from its name, that kind and its directory.
+const StaticManifestEntry = "{name: %s, configuration: {apiVersion: apiserver.config.k8s.io/v1, kind: %s, staticManifestsDir: %s}}"

@@ -16,6 +16,7 @@ import (
 	"k8s.io/kubernetes/plugin/pkg/admission/defaulttolerationseconds"
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/clientcert"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/configfiles"
 )
 
 // The time a stopping server gives to its clients. Their sum, with the two
@@ -96,6 +97,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	o.Admission.GenericAdmission.EnablePlugins = slices.Concat(ownPlugins, s.EnableAdmissionPlugins)
 	o.Admission.GenericAdmission.DisablePlugins = s.DisableAdmissionPlugins
 	o.Admission.GenericAdmission.ConfigFile = files.admission
+	o.Admission.GenericAdmission.Plugins = configfiles.LimitStaticManifests(o.Admission.GenericAdmission.Plugins)
 	o.Admission.GenericAdmission.Decorators = append(o.Admission.GenericAdmission.Decorators, admission.DecoratorFunc(skippableAdmission))
 
 	// Upstream's own where the operator says nothing.

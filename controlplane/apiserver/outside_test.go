@@ -68,7 +68,7 @@ func newOutside(dir string) (*outside, error) {
 			return nil, errors.New("the KMS plugin does not listen")
 		}
 	}
-	return o, errors.Join(o.writeEncryption("aescbc", "key1"), o.writeAuthentication("oidc:"), o.writeRest())
+	return o, errors.Join(o.writeEncryption("aescbc", "key1"), o.writeAuthentication("oidc:"), o.writeAdmission(), o.writeRest())
 }
 
 func (o *outside) close() {
@@ -87,6 +87,7 @@ func (o *outside) options() apiserver.Options {
 		AuthenticationWebhook: o.path("tokens.kubeconfig"),
 		AuthorizationConfig:   o.path("authorization.yaml"),
 		AuditWebhook:          o.path("audit.kubeconfig"),
+		AdmissionConfig:       o.path("admission.yaml"),
 		ReloadInterval:        200 * time.Millisecond,
 	}
 }
@@ -136,6 +137,18 @@ jwt:
   - expression: "has(claims.team) && claims.team == 'boats'"
     message: only for the team of boats
 `, o.https.URL, ca, prefix, prefix))
+}
+
+// writeAdmission gives each plugin that has static manifests an empty directory of its name.
+func (o *outside) writeAdmission() error {
+	text := "apiVersion: apiserver.config.k8s.io/v1\nkind: AdmissionConfiguration\nplugins:\n"
+	for plugin, kind := range apiserver.StaticManifestPlugins {
+		if err := os.Mkdir(o.path(plugin), 0o700); err != nil {
+			return err
+		}
+		text += "- " + fmt.Sprintf(apiserver.StaticManifestEntry, plugin, kind, o.path(plugin)) + "\n"
+	}
+	return o.write("admission.yaml", text)
 }
 
 func (o *outside) writeRest() error {

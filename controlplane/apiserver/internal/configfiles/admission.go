@@ -100,10 +100,19 @@ func readPluginConfig(entry apiserver.AdmissionPluginConfiguration) (io.Reader, 
 	return bytes.NewReader(text), err
 }
 
-// creationRecorder is a plugin initializer that only records that the plugin has accepted its configuration.
-type creationRecorder struct{ created bool }
+// creationRecorder is a plugin initializer that only records the plugin, which has accepted its configuration.
+type creationRecorder struct{ created admission.Interface }
 
-func (r *creationRecorder) Initialize(admission.Interface) { r.created = true }
+func (r *creationRecorder) Initialize(plugin admission.Interface) { r.created = plugin }
+
+// createPlugin returns a plugin that is not initialized.
+func createPlugin(plugins *admission.Plugins, name string, config io.Reader) (admission.Interface, error) {
+	var recorder creationRecorder
+	if _, err := plugins.InitPlugin(name, config, &recorder); recorder.created == nil {
+		return nil, err
+	}
+	return recorder.created, nil // A later error only says that the plugin has no clients.
+}
 
 func checkPlugin(plugins *admission.Plugins, name string, config io.Reader) error {
 	if name == "PodSecurity" { // This plugin validates its configuration only once it has clients.
@@ -113,11 +122,8 @@ func checkPlugin(plugins *admission.Plugins, name string, config io.Reader) erro
 		}
 		return validation.ValidatePodSecurityConfiguration(loaded).ToAggregate()
 	}
-	var recorder creationRecorder
-	if _, err := plugins.InitPlugin(name, config, &recorder); !recorder.created {
-		return err
-	}
-	return nil // A later error only says that the plugin has no clients.
+	_, err := createPlugin(plugins, name, config)
+	return err
 }
 
 // IgnoredInAdmission reports entries for unknown or repeated plugins, and ignored text in the plugins' own files.
