@@ -336,8 +336,11 @@ func (p *importPlanner) convert(s *Step) []*object {
 	case kindValidatingBinding, kindMutatingBinding, kindClusterPolicy:
 		p.warnOfResidents(s)
 		p.exemptSystemNamespaces(s)
+	case kindValidatingPolicy, kindMutatingPolicy:
+		exemptOwnWrites(s)
 	case kindValidatingWebhook, kindMutatingWebhook:
 		p.exemptSystemNamespaces(s)
+		exemptOwnWrites(s)
 	case kindPriorityClass:
 		p.convertDefaultPriority(s)
 	case kindVolume:

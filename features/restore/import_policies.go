@@ -15,18 +15,27 @@ var protectedNamespaces = []string{metav1.NamespaceSystem, metav1.NamespacePubli
 // protectedClusterResources are the cluster-scoped resources that Tripod writes for its hosts and volumes.
 var protectedClusterResources = []string{"nodes", "csinodes", "certificatesigningrequests", "persistentvolumes", "volumeattachments"}
 
+const (
+	// ownWritesCondition names the match condition by which a policy or webhook skips Tripod's cluster-scoped writes.
+	ownWritesCondition = "tripod.dev/own-writes"
+	// ownWritesExpression is false if a node, a joining host or a controller writes a cluster-scoped object.
+	ownWritesExpression = `request.?namespace.orValue("") != "" || !(` + isControllerRequest +
+		` || request.userInfo.groups.exists(g, g in ["system:nodes", "system:bootstrappers"]))`
+	// maxMatchConditions is the API's limit.
+	maxMatchConditions = 64
+)
+
 // exemptSystemNamespaces narrows a cluster-wide policy or webhook, so that it cannot reject or cut off Tripod's own objects.
 // The exceptions that it has were written for the components of the old cluster.
 func (p *importPlanner) exemptSystemNamespaces(s *Step) {
 	var exempted []string
-	var rules []map[string]any
 	switch o := s.saved; s.Kind {
 	case kindValidatingBinding, kindMutatingBinding:
 		policy := p.old.find(policyKey(o))
 		if policy == nil {
 			return
 		}
-		if rules = items(policy, "spec", "matchConstraints", "resourceRules"); slices.ContainsFunc(rules, matchesKubernetesGroup) {
+		if slices.ContainsFunc(items(policy, "spec", "matchConstraints", "resourceRules"), matchesKubernetesGroup) {
 			exempted = p.selectedSystemNamespaces(func(namespace *object) bool { return p.old.appliesTo(o, namespace) })
 			excludeNamespaces(o, exempted, "spec", "matchResources", "namespaceSelector")
 		}
@@ -46,15 +55,43 @@ func (p *importPlanner) exemptSystemNamespaces(s *Step) {
 			selects := func(namespace *object) bool { return selectorMatches(section(webhook, "namespaceSelector"), namespace) }
 			selected := p.selectedSystemNamespaces(selects)
 			excludeNamespaces(webhook, selected, "namespaceSelector")
-			exempted, rules = append(exempted, selected...), append(rules, items(webhook, "rules")...)
+			exempted = append(exempted, selected...)
 		}
 	}
 	if slices.Sort(exempted); len(exempted) > 0 {
 		s.warn("its copy exempts %s, where it could block Tripod's own objects: make the same change in its chart or manifest",
 			strings.Join(slices.Compact(exempted), ", "))
 	}
-	if slices.ContainsFunc(rules, matchesProtectedClusterResource) {
-		s.warn("it also applies to cluster-wide objects that Tripod writes, such as Nodes and PersistentVolumes: check that it admits them")
+}
+
+// exemptOwnWrites makes an admission policy or webhook skip the cluster-scoped objects that Tripod writes, which no namespace
+// selector can exempt. It could otherwise keep the nodes from registering or reporting, and volumes from being provisioned.
+func exemptOwnWrites(s *Step) {
+	var matching []map[string]any
+	if slices.ContainsFunc(items(s.saved, "spec", "matchConstraints", "resourceRules"), matchesProtectedClusterResource) {
+		matching = append(matching, section(s.saved, "spec"))
+	}
+	for _, webhook := range items(s.saved, "webhooks") {
+		if slices.ContainsFunc(items(&object{Object: webhook}, "rules"), matchesProtectedClusterResource) {
+			matching = append(matching, webhook)
+		}
+	}
+	isChanged := false
+	for _, fields := range matching {
+		conditions := items(&object{Object: fields}, "matchConditions")
+		switch {
+		case slices.ContainsFunc(conditions, func(c map[string]any) bool { return c["name"] == ownWritesCondition }):
+		case len(conditions) >= maxMatchConditions:
+			s.warn("it applies to Nodes or volumes, and has no room for a match condition that exempts Tripod: merge two of its conditions")
+		default:
+			all, _ := fields["matchConditions"].([]any)
+			fields["matchConditions"] = append(all, map[string]any{"name": ownWritesCondition, "expression": ownWritesExpression})
+			isChanged = true
+		}
+	}
+	if isChanged {
+		s.warn("its copy skips the cluster-wide objects that nodes and controllers write, such as Nodes and PersistentVolumes: "+
+			"add its match condition %s to its chart or manifest too", ownWritesCondition)
 	}
 }
 

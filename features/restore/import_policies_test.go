@@ -22,7 +22,12 @@ func TestExemptSystemNamespaces_ChangesOnlyWebhooksThatCanBlockTripod(t *testing
 			webhooks: [{rules: [{`+c.rule+`}], namespaceSelector: {`+c.selector+`}}]}`)
 		step := &Step{Ref: refOf(saved), Action: Create, saved: saved.DeepCopy()}
 		new(importPlanner).exemptSystemNamespaces(step)
-		isChanged, wantChange := digest(step.saved) != digest(saved), strings.HasPrefix(c.want, "exempts")
+		exemptOwnWrites(step)
+		exemptOwnWrites(step) // A cluster that was imported before has the condition already.
+		if got := len(items(&object{Object: items(step.saved, "webhooks")[0]}, "matchConditions")); got > 1 {
+			t.Errorf("%s: got %d match conditions, want at most one", c.name, got)
+		}
+		isChanged, wantChange := digest(step.saved) != digest(saved), c.want != ""
 		if !strings.Contains(step.Warning, c.want) || (step.Warning == "") != (c.want == "") || isChanged != wantChange {
 			t.Errorf("%s: got %v with the warning %q, want %q", c.name, step.saved.Object["webhooks"], step.Warning, c.want)
 		}
