@@ -30,10 +30,11 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 			"overwritten, and a pod starts only when its volumes are complete. A local\n" +
 			"volume is filled when its pod is scheduled, or at once with --node.\n\n" +
 			"With --namespace and --pvc, one volume is restored into a new PVC. With\n" +
-			"--namespace alone, the namespace's objects are restored too, and the exit code\n" +
-			"is 2 if there were warnings. With --site, this host becomes the first peer of a\n" +
-			"site whose hosts were all lost. Set the destination in controld.yaml first.\n" +
-			"The exit code is 2 if the site runs, but a warning names something that failed.\n\n" +
+			"--namespace alone, the namespace's objects are restored too. With --site, this\n" +
+			"host becomes the first peer of a site whose hosts were all lost. Set the\n" +
+			"destination in controld.yaml first. The exit code is 2 if a warning names\n" +
+			"something that was not restored, or if --site is given a set that is not\n" +
+			"complete.\n\n" +
 			"SET is an ID that `controld backup list` shows, or latest.",
 		Example: `  # Restore one volume beside the original
   controld backup restore latest -n shop --pvc data --to data-old --yes

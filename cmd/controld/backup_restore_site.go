@@ -36,6 +36,7 @@ type siteRestore struct {
 	options  enroll.RestoreOptions
 	// incomplete is set after a failure that must not stop the restore.
 	incomplete bool
+	setState   sitebackup.SetState
 }
 
 func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
@@ -71,7 +72,7 @@ func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 	}
 	announceRestoredSet(c, files.Set)
 	warnAboutMissingHosts(c.ErrOrStderr(), files.Set.Set)
-	o.BackupSet = &files.Set.Set
+	o.BackupSet, r.setState = &files.Set.Set, files.Set.State
 	if o.Path, err = saveSetSnapshot(dir.Name(), files.Set.ID, func(w io.Writer) error { return files.DumpSnapshot(c.Context(), w) }); err != nil {
 		return err
 	}
@@ -144,7 +145,8 @@ func (r *siteRestore) confirmAndRestore(c *cobra.Command, files sitefiles.Reader
 func (r *siteRestore) finish(c *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 	defer cancel()
-	result := clusterRestoreResult{Source: r.options.BackupSet.ID, Alone: r.options.Alone, Incomplete: r.incomplete}
+	result := clusterRestoreResult{Source: r.options.BackupSet.ID, Alone: r.options.Alone}
+	result.Incomplete = r.incomplete || r.setState != sitebackup.Complete
 	if result.Alone {
 		return printClusterRestore(ctx, c, result, false)
 	}

@@ -1,19 +1,25 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/restoreclaim"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 )
 
 func TestBackupRestore_RejectsAmbiguousFlags(t *testing.T) {
@@ -104,6 +110,34 @@ func TestBackupRestore_NewPVCHasTheAccessModesOfItsClass(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("class %q: got %s, want %s", c.class, got, c.want)
+		}
+	}
+}
+
+func TestBackupRestore_PVCWithoutItsMetadataIsDegraded(t *testing.T) {
+	saved := sitebackup.Volume{Claim: sitebackup.Claim{Namespace: "shop", Name: "data"}, CapacityBytes: 1 << 30}
+	saved.Outcome = sitebackup.Saved
+	daemon := &fakeDaemon{handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == sitebackup.SnapshotRoute.Path {
+			http.Error(w, "the repository is damaged", http.StatusInternalServerError)
+			return
+		}
+		_ = json.NewEncoder(w).Encode([]sitebackup.Restore{{Token: "a"}})
+	})}
+	for to, wantCode := range map[string]int{"data": cli.ExitDegraded, "copy": 0} {
+		client := fake.NewClientset(&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "local"}, Provisioner: disks.Driver})
+		client.PrependReactor("create", "*", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, nil })
+		r := volumeRestore{client: client, from: "data", to: to}
+		r.objects.source.namespace, r.set.Volumes = "shop", []sitebackup.Volume{saved}
+		program := root()
+		command, _, err := program.Find([]string{"backup", "restore"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		command.RunE = func(c *cobra.Command, _ []string) error { return r.restoreClaim(c, &flags{config: "config"}) }
+		out := daemon.runProgram(t, program, "backup restore latest --yes", "")
+		if got := exitCodeOf(out.Err); got != wantCode || len(r.started) != 1 {
+			t.Errorf("--to %s: got the exit code %d for %v and %d restores, want %d and one", to, got, out.Err, len(r.started), wantCode)
 		}
 	}
 }

@@ -129,8 +129,11 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command, f *flags) error {
 	claims := r.client.CoreV1().PersistentVolumeClaims(namespace)
 	claim, err := claims.Get(ctx, target.To.Name, metav1.GetOptions{})
 	isNew := apierrors.IsNotFound(err)
+	hasMetadata := true
 	if isNew {
-		claim, err = r.newClaim(ctx, source, r.claimMetadata(c, f, target))
+		var metadata metav1.ObjectMeta
+		metadata, hasMetadata = r.claimMetadata(c, f, target)
+		claim, err = r.newClaim(ctx, source, metadata)
 	} else if err == nil {
 		err = restoreclaim.CheckTarget(claim, source)
 	}
@@ -162,7 +165,13 @@ func (r *volumeRestore) restoreClaim(c *cobra.Command, f *flags) error {
 			return fmt.Errorf("create PVC %s: %w", target.To.Key(), err)
 		}
 	}
-	return cli.Print(c, r.started[0], cli.Text("The restore of PVC %s has started.\n", target.To.Key()))
+	if err := cli.Print(c, r.started[0], cli.Text("The restore of PVC %s has started.\n", target.To.Key())); err != nil {
+		return err
+	}
+	if !hasMetadata {
+		return cli.Exit(cli.ExitDegraded, errors.New("the PVC lacks its labels and annotations: apply its manifest again, or set them with kubectl"))
+	}
+	return nil
 }
 
 func parseVolumeSize(text string) (int64, error) {
@@ -174,11 +183,12 @@ func parseVolumeSize(text string) (int64, error) {
 }
 
 // claimMetadata returns the metadata of the PVC to create. Under its old name, it has its saved labels and annotations, by
-// which an application or a Helm release recognizes it. A damaged snapshot must not prevent the restore of the data.
-func (r *volumeRestore) claimMetadata(c *cobra.Command, f *flags, target sitebackup.RestoreTarget) metav1.ObjectMeta {
+// which an application or a Helm release recognizes it. A damaged snapshot must not prevent the restore of the data,
+// so it only causes a warning and the result false.
+func (r *volumeRestore) claimMetadata(c *cobra.Command, f *flags, target sitebackup.RestoreTarget) (metav1.ObjectMeta, bool) {
 	metadata := metav1.ObjectMeta{Namespace: target.To.Namespace, Name: target.To.Name}
 	if target.To != target.From {
-		return metadata
+		return metadata, true
 	}
 	source := r.objects.source
 	source.discardSecrets = true
@@ -193,8 +203,9 @@ func (r *volumeRestore) claimMetadata(c *cobra.Command, f *flags, target sitebac
 	if err := r.withSetSnapshot(c, f, func(path string) error { return source.withSnapshot(c, f, path, read) }); err != nil {
 		c.PrintErrf("warning: PVC %s gets none of its saved labels and annotations, because the set's snapshot cannot be read: %v\n",
 			target.To.Key(), err)
+		return metadata, false
 	}
-	return metadata
+	return metadata, true
 }
 
 // newClaim returns the PVC to create, after a server-side dry run.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -37,6 +38,7 @@ func TestClusterRestore_PrintsOnlyItsResultAsJSON(t *testing.T) {
 		site     bool
 		options  enroll.RestoreOptions
 		failed   bool
+		setState sitebackup.SetState
 		want     clusterRestoreResult
 		wantCode int
 	}{
@@ -46,6 +48,10 @@ func TestClusterRestore_PrintsOnlyItsResultAsJSON(t *testing.T) {
 		"failed check":    {failed: true, want: clusterRestoreResult{Source: snapshot, Incomplete: true}, wantCode: cli.ExitDegraded},
 		"site":            {site: true, want: clusterRestoreResult{Source: set, Tokens: tokens}},
 		"drill of a site": {site: true, options: enroll.RestoreOptions{Alone: true}, want: clusterRestoreResult{Source: set, Alone: true}},
+		"site from a partial set": {
+			site: true, setState: sitebackup.Partial,
+			want: clusterRestoreResult{Source: set, Tokens: tokens, Incomplete: true}, wantCode: cli.ExitDegraded,
+		},
 		"site with a failed check": {
 			site: true, failed: true, want: clusterRestoreResult{Source: set, Tokens: tokens, Incomplete: true}, wantCode: cli.ExitDegraded,
 		},
@@ -59,7 +65,7 @@ func TestClusterRestore_PrintsOnlyItsResultAsJSON(t *testing.T) {
 			if c.site {
 				c.options.BackupSet = &sitebackup.Set{ID: set}
 				finish = func(cmd *cobra.Command, _ []string) error {
-					return (&siteRestore{options: c.options, incomplete: c.failed}).finish(cmd)
+					return (&siteRestore{options: c.options, incomplete: c.failed, setState: cmp.Or(c.setState, sitebackup.Complete)}).finish(cmd)
 				}
 				line, path = "backup restore --site "+set, []string{"backup", "restore"}
 			}

@@ -102,7 +102,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		autoscaler.Feature(p.api),
 		p.leader.Feature(local),
 		p.vip.Feature(local),
-		newMembership(local, p.certs, secrets, supply).Feature(p.tokens),
+		newMembership(local, p.certs, secrets, supply, p.space.Memory).Feature(p.tokens),
 		splitbrain.Feature(local),
 		addresspool.Feature(p.api),
 		sitednspeer.Feature(local),

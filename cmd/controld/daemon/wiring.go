@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/controlplane/storespace"
 	applicationspeer "github.com/tripod-cluster/tripod/features/applications/peer"
 	"github.com/tripod-cluster/tripod/features/backup/peer/snapshots"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
@@ -121,10 +122,12 @@ func supplyConsumers(upgrades *upgradepeer.Server, applications *applicationspee
 	}
 }
 
-func newMembership(p *feature.Peer, cas *certs.Manager, secrets *secretstore.Store, server *supplypeer.Server) *membershippeer.Manager {
+func newMembership(
+	p *feature.Peer, cas *certs.Manager, secrets *secretstore.Store, server *supplypeer.Server, memory *storespace.MemoryMonitor,
+) *membershippeer.Manager {
 	return &membershippeer.Manager{
 		Identity: p.Identity, PKI: p.PKI, Raft: p.Raft, Sync: p.Sync, Secrets: secrets,
-		Document: cas.Rotator.Document, CheckRemoval: server.Supply.CheckPeerRemoval, Log: p.Log,
+		Document: cas.Rotator.Document, CheckRemoval: server.Supply.CheckPeerRemoval, RequiredMemory: memory.RequiredMemory, Log: p.Log,
 		StepDownTarget: func(ctx context.Context) (raftfsm.PeerID, error) {
 			return readiness.StepDownTarget(ctx, p.Hosts.Peers, p.Raft.Status(ctx))
 		},

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/release"
 )
 
@@ -54,6 +55,13 @@ func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, heal
 		if err := client.checkFloor(ctx, joinRequest(o.Config, id)); err != nil {
 			return failed(err)
 		}
+	}
+	if memory := int64(heap.MemoryCapacity()); memory > 0 && memory < response.RequiredMemory {
+		return failed(fixableError{
+			problem: fmt.Sprintf("this host has %d MiB of memory, and the cluster's objects need %d MiB on each peer",
+				memory>>20, response.RequiredMemory>>20),
+			fix: "give it as much memory as the other peers, or delete objects that are not needed",
+		})
 	}
 	if err := o.CheckSettings.run(o.Config, response.KubernetesMinor); err != nil {
 		return joinPlan{}, append(report, failedCheck(health.CheckConfiguration, err, ""))

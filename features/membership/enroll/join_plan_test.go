@@ -72,3 +72,16 @@ func TestJoin_AcceptsAPeerOfTheFloor(t *testing.T) {
 		t.Errorf("got %v, want the join accepted", err)
 	}
 }
+
+func TestJoin_RefusesAHostWithTooLittleMemory(t *testing.T) {
+	token, host := cluster(t, 0, func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(membershipapi.JoinResponse{
+			Cluster: peer.DefaultCluster(), KubernetesMinor: kubeversion.Built, RequiredMemory: 1 << 60,
+		})
+	})
+	o := JoinOptions{Config: peer.Config{StateDir: t.TempDir()}, Line: token.Word() + "@" + host}
+	_, report := o.plan(t.Context(), peer.Identity{ID: "1", Name: "b", Address: hostAddress})
+	if got := fmt.Sprint(report.Err()); !strings.Contains(got, "as much memory as the other peers") {
+		t.Errorf("got %s, want a refusal with the next step", got)
+	}
+}

@@ -18,8 +18,10 @@ import (
 	"github.com/tripod-cluster/tripod/api/preflight"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
+	"github.com/tripod-cluster/tripod/controlplane/storespace"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
+	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -155,8 +157,9 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	led := svc.leader(ctx, o.Config, o.Out) != ""
 	o.announce(info, s.Revision(), r, led, say)
+	hasVolumes := true
 	if o.BackupSet != nil && !o.Alone {
-		if err := o.replaceHosts(ctx, s, keys.Keyring, say); err != nil {
+		if hasVolumes, err = o.replaceHosts(ctx, s, keys.Keyring, say); err != nil {
 			return err
 		}
 		info.Origin.Members = nil // No old peer is expected to join.
@@ -194,7 +197,8 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		return again(err)
 	}
 	if o.BackupSet != nil && !o.Alone {
-		o.saveApplicationManifests(ctx, s, keys.Keyring, say)
+		hasManifests := o.saveApplicationManifests(ctx, s, keys.Keyring, say)
+		complete = complete && hasVolumes && hasManifests
 	}
 	held := raftfsm.Contained{Cluster: info.Origin.Cluster, Index: info.Origin.Index}
 	n := old.Successor(held, led)
@@ -229,6 +233,9 @@ func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
 		return s, info, fmt.Errorf("%s: %w", o.subject(), etcddb.ErrEmpty)
 	}
 	if err := o.checkVersion(records.Store{Local: s}); err != nil {
+		return s, info, fmt.Errorf("cannot restore %s: %w", o.subject(), err)
+	}
+	if err := storespace.CheckStart(s, int64(heap.MemoryCapacity())); err != nil {
 		return s, info, fmt.Errorf("cannot restore %s: %w", o.subject(), err)
 	}
 	return s, info, nil

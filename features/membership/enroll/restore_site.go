@@ -15,11 +15,14 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// replaceHosts prepares the snapshot of o.BackupSet for new hosts, and prints what happens to the volumes.
-func (o *RestoreOptions) replaceHosts(ctx context.Context, s *store.Store, keys restorestate.Keyring, printf func(string, ...any)) error {
+// replaceHosts prepares the snapshot of o.BackupSet for new hosts, and prints what happens to the volumes. It returns false
+// if the set lacks the data of one that it should have.
+func (o *RestoreOptions) replaceHosts(
+	ctx context.Context, s *store.Store, keys restorestate.Keyring, printf func(string, ...any),
+) (complete bool, _ error) {
 	volumes, err := restorestate.ReplaceHosts(ctx, s, *o.BackupSet, keys)
 	if err != nil {
-		return fmt.Errorf("prepare the snapshot for new hosts: %.1000s; %w: try another set", err, errUnchanged)
+		return false, fmt.Errorf("prepare the snapshot for new hosts: %.1000s; %w: try another set", err, errUnchanged)
 	}
 	printf("The old peers and nodes are removed, with their Machines and the VolumeSnapshots on their disks.\nIf an old host still runs, power it off first.\n")
 	if volumes.CephIsLost {
@@ -35,12 +38,15 @@ func (o *RestoreOptions) replaceHosts(ctx context.Context, s *store.Store, keys 
 	printList("warning: these PVCs were excluded from the backup, and get new volumes without their data", volumes.Empty)
 	printList("warning: the set lacks the data of these PVCs. They stay Pending until you restore them from another set with --pvc", volumes.Pending)
 	printList("warning: these PVCs keep their PersistentVolumes, and are not filled from the backup", volumes.External)
-	return nil
+	return len(volumes.Pending) == 0, nil
 }
 
 // saveApplicationManifests writes the applications' manifests where controld does not read them. In the applications
-// directory, they would count as upgrades and run their hooks, and no package could replace them.
-func (o *RestoreOptions) saveApplicationManifests(ctx context.Context, s *store.Store, keys restorestate.Keyring, printf func(string, ...any)) {
+// directory, they would count as upgrades and run their hooks, and no package could replace them. It returns false
+// after a warning.
+func (o *RestoreOptions) saveApplicationManifests(
+	ctx context.Context, s *store.Store, keys restorestate.Keyring, printf func(string, ...any),
+) (complete bool) {
 	dir := filepath.Join(o.Config.StateDir, sitebackup.RestoredApplicationsDir)
 	manifests, err := restorestate.ApplicationManifests(ctx, s, keys)
 	for name, text := range manifests {
@@ -52,4 +58,5 @@ func (o *RestoreOptions) saveApplicationManifests(ctx context.Context, s *store.
 	if err != nil {
 		printf("warning: %s lacks the manifests of some applications: %.500s\n", dir, err)
 	}
+	return err == nil
 }

@@ -35,4 +35,6 @@ type JoinResponse struct {
 	Security security.Settings `json:"security,omitzero"`
 	// KubernetesMinor is the version that the cluster serves. Peers of 0.2.0 omit it.
 	KubernetesMinor kubeversion.Minor `json:"kubernetesMinor,omitempty"`
+	// RequiredMemory is the least memory of a new peer, in bytes. Peers of 0.2.0 omit it.
+	RequiredMemory int64 `json:"requiredMemory,omitempty"`
 }

@@ -46,6 +46,7 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case isDryRun(r):
+		resp.RequiredMemory, err = m.RequiredMemory()
 	case q.Ready:
 		resp.Voter, err = m.admitPeer(r.Context(), q)
 	default:

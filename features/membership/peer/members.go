@@ -42,6 +42,8 @@ type Manager struct {
 	Document func() (*seal.Contents, error)
 	// CheckRemoval returns an error if the named peer must not be removed.
 	CheckRemoval func(ctx context.Context, name string) error
+	// RequiredMemory returns the least memory of a new peer, in bytes.
+	RequiredMemory func() (int64, error)
 	// StepDownTarget returns the next leader, or 0 to let Raft choose.
 	StepDownTarget func(context.Context) (raftfsm.PeerID, error)
 	Log            *slog.Logger

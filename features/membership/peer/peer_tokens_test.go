@@ -55,7 +55,8 @@ func newJoinServer(t *testing.T) joinServer {
 		return false, nil, nil
 	})
 	manager := &Manager{
-		Identity: peer.Identity{Cluster: peer.DefaultCluster()}, PKI: s.issuer.PKI, Raft: singleVoter{}, Secrets: secrets,
+		RequiredMemory: func() (int64, error) { return 0, nil },
+		Identity:       peer.Identity{Cluster: peer.DefaultCluster()}, PKI: s.issuer.PKI, Raft: singleVoter{}, Secrets: secrets,
 		Sync: &readiness.StoreSync{ReadIndex: secrets.Records.ReadIndex}, Log: slog.New(slog.DiscardHandler),
 		Document: func() (*seal.Contents, error) { return nil, nil },
 	}
