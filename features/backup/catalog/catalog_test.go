@@ -179,3 +179,16 @@ func TestWritable_SiteInheritsIntactKeys(t *testing.T) {
 	must(t, c.WriteCheck(t.Context(), "site-2", sitebackup.Check{Damage: "bad key"}))
 	wantWritable(t, c, Site, "site-3", true, 0)
 }
+
+func TestReadJSON_DocumentPastALimitIsCorrupt(t *testing.T) {
+	c := newCatalog(t)
+	for name, content := range map[string]string{
+		"values": `{"unknown": [` + strings.Repeat("0,", 4_000_000) + "0]}",
+		"depth":  `{"unknown": ` + strings.Repeat("[", 201) + strings.Repeat("]", 201) + "}",
+	} {
+		must(t, c.write(t.Context(), name, []byte(content)))
+		if _, err := readJSON[sitebackup.Check](t.Context(), c, name); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%s: got %v, want %v", name, err, ErrCorrupt)
+		}
+	}
+}

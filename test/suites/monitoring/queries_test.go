@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"sigs.k8s.io/yaml"
+
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
@@ -112,6 +114,32 @@ func TestValues_ExcludeOnlyPodVolumesFromNodeExporter(t *testing.T) {
 	for path, want := range map[string]bool{"/var/lib/noded/pods/1/volumes/token": true, "/var/lib/kubelet/pods/1": true, "/var/lib/noded": false, "/": false} {
 		if got := regexp.MustCompile(pattern).MatchString(path); got != want {
 			t.Errorf("%s: got excluded = %t, want %t", path, got, want)
+		}
+	}
+}
+
+func TestValues_ReplaceTheAlertsThatFireInAHealthyCluster(t *testing.T) {
+	var values struct {
+		DefaultRules struct{ Disabled map[string]bool }
+	}
+	if err := yaml.Unmarshal([]byte(readSource(t, exampleDir+"values.yaml")), &values); err != nil {
+		t.Fatal(err)
+	}
+	rules := readSource(t, "examples/prometheus/rules.yaml")
+	for alert, replacement := range map[string]string{
+		"etcdHighNumberOfLeaderChanges": "TripodLeaderChangesOften",
+		"NodeClockNotSynchronising":     "TripodTimeNotSynchronized",
+		"KubeNodeNotReady":              "TripodNodeNotReady",
+		"KubeNodeUnreachable":           "TripodNodeDown",
+		"KubeletInstanceUnreachable":    "TripodTargetDown",
+		"KubeProxyInstanceUnreachable":  "TripodTargetDown",
+		"TargetDown":                    "TripodTargetDown",
+	} {
+		if !values.DefaultRules.Disabled[alert] {
+			t.Errorf("the chart's alert %s is enabled, want it disabled", alert)
+		}
+		if !strings.Contains(rules, "alert: "+replacement+"\n") {
+			t.Errorf("there is no alert %s, want it in place of %s", replacement, alert)
 		}
 	}
 }
