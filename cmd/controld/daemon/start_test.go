@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -92,19 +93,20 @@ func startPeerUnderSystemd(t *testing.T, cfg peer.Config) {
 			t.Errorf("the peer has failed: %v", err)
 		}
 	})
-	if err := notifications.SetReadDeadline(time.Now().Add(startTimeout)); err != nil {
-		t.Fatal(err)
-	}
-	message := make([]byte, 1024)
-	for {
-		n, _, err := notifications.ReadFrom(message)
-		if err != nil {
-			t.Fatalf("got %v, want READY", err)
+	var isReady atomic.Bool
+	go func() { // A peer blocks if nobody reads its notifications.
+		message := make([]byte, 1024)
+		for {
+			n, _, err := notifications.ReadFrom(message)
+			if err != nil {
+				return
+			}
+			if string(message[:n]) == "READY=1" {
+				isReady.Store(true)
+			}
 		}
-		if string(message[:n]) == "READY=1" {
-			return
-		}
-	}
+	}()
+	poll.Until(t, startTimeout, "the peer reports READY", isReady.Load, poll.Every(10*time.Millisecond))
 }
 
 func runPeerUntilEndOfInput(t *testing.T, configText string) {

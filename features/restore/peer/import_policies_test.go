@@ -20,6 +20,7 @@ func TestImport_PolicyOnNodesDoesNotKeepANodeFromRegistering(t *testing.T) {
 	const policyKind, bindingKind = "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"
 	const group = "admissionregistration.k8s.io"
 	c.createForTest(t, "", "{apiVersion: v1, kind: Namespace, metadata: {name: "+from+"}}")
+	must(t, c.create(t, parse(t, from, laterConfigMap))) // An empty namespace brings no policy along.
 	c.createForTest(t, "", fmt.Sprintf(`{apiVersion: %s/v1, kind: %s, metadata: {name: %s}, spec: {
 		validations: [{expression: "request.name != '%[3]s'"}],
 		matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [nodes, configmaps]}]}}}`,
