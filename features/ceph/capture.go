@@ -95,11 +95,20 @@ func (f FileSystem) GrantCapture(ctx context.Context, volume string, a Attachmen
 	return Access{Client: user, Path: at.Path}, err
 }
 
+// captureCopySlot admits one copy of a capture at a time. Concurrent ones would each count on the same room, and could fill Ceph.
+var captureCopySlot = make(chan struct{}, 1)
+
 // CopyCapture copies a capture to a subvolume that has the capture's name. GrantCapture accepts that name in place of the volume's.
 //
 // Up to Ceph 17, a user that is limited to a path is denied the files of a snapshot whose directory has since been deleted (Ceph's
 // bug 66828). The right to those files would include the deleted directories of all volumes. Nothing is deleted in the copy.
 func (f FileSystem) CopyCapture(ctx context.Context, s Snapshot) error {
+	select {
+	case captureCopySlot <- struct{}{}:
+		defer func() { <-captureCopySlot }()
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the copy of another snapshot: %w", ctx.Err())
+	}
 	source, err := f.subvolume(ctx, s.Volume)
 	if err != nil {
 		return err

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/fakeprogram"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestApplySettings_ChangesNoExistingValue(t *testing.T) {
@@ -141,5 +143,27 @@ func TestReplaceShortEntries_BlocksOnlyAHostThatIsKnownToBeSilent(t *testing.T) 
 				t.Errorf("got error %v and these calls, want %+v:\n%s", err, c, got)
 			}
 		})
+	}
+}
+
+func TestCopyCapture_ChecksTheRoomOnlyAfterTheEarlierCopy(t *testing.T) {
+	// The first copy hangs in its first step.
+	calls := fakeprogram.Install(t, "ceph", `
+*"subvolume info"*first*|*"subvolume info"*second*) echo '{"data_pool": "data", "bytes_used": 600}';;
+*"df detail"*) echo '{"stats": {"total_bytes": 1000, "total_avail_bytes": 1000}, "pools": [{"name": "data", "stats": {"max_avail": 1000}}]}';;
+*) exec /bin/sleep 60;;`)
+	volumes := FileSystem{Name: "fs"}
+	ctx, cancel := context.WithCancel(t.Context())
+	var first sync.WaitGroup
+	defer first.Wait()
+	defer cancel()
+	first.Go(func() { _ = volumes.CopyCapture(ctx, Snapshot{Volume: "first", Name: "backup-a"}) }) // It is canceled.
+	poll.Until(t, time.Minute, "the first copy has checked the room", func() bool { return strings.Contains(calls(), "df detail") })
+
+	limited, stop := context.WithTimeout(ctx, time.Second)
+	defer stop()
+	err := volumes.CopyCapture(limited, Snapshot{Volume: "second", Name: "backup-b"})
+	if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(calls(), "second") {
+		t.Errorf("got error %v and these calls, want the second copy to wait:\n%s", err, calls())
 	}
 }
