@@ -53,6 +53,11 @@ func (m *Manager) lead(ctx context.Context) error {
 	defer m.Provisioner.stop()
 	changed := m.Records.Changes(ctx, keyPrefix)
 	for _, err := m.connection(); err != nil; _, err = m.connection() {
+		if errors.Is(err, errNotConnected) { // A restore or an earlier leader may have left a hold.
+			if err := m.rollback.releaseAll(ctx); err != nil {
+				return err
+			}
+		}
 		select {
 		case <-ctx.Done():
 			return nil

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -72,4 +73,20 @@ func TestRollbackGuard_OutlastsARestartWithoutQuorum(t *testing.T) {
 	if err := g.syncFile(t.Context()); err == nil || listedSwitches(t, g) != "v\n" {
 		t.Errorf("got the volumes %q and error %v with an empty store, want the volume and an error", listedSwitches(t, g), err)
 	}
+}
+
+func TestRollbackGuard_EndsWithTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newRollbackGuard(t, newChangeStore().Records)
+		must(t, g.hold(t.Context(), "v"))
+		g.Identity.Alone = true // A test restore has no connection.
+		m := New(g.Peer, nil)
+		go func() { _ = m.rollback.run(t.Context()) }() // It returns no error.
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		must(t, m.lead(ctx))
+		if got := listedSwitches(t, g); got != "" {
+			t.Errorf("got the volumes %q, want none under a leader that has no connection to Ceph", got)
+		}
+	})
 }
