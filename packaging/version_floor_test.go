@@ -22,6 +22,8 @@ const (
 // upgradedPackages are those that `controld upgrade` installs.
 var upgradedPackages = []string{"controld", "noded", "kubectl", "tripod-kubectl"}
 
+const keyringPackage = "tripod-archive-keyring"
+
 // floorHost is a directory in which the real apt and dpkg install packages.
 type floorHost struct {
 	t    *testing.T
@@ -65,14 +67,22 @@ func (h floorHost) install(version string, names ...string) (string, error) {
 			"\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n")
 		writeFile(h.t, tree+"/DEBIAN/postrm", "#!/bin/sh\n") // With it, dpkg remembers a removed package.
 		if version == aboveFloor {
-			preinst := readFile(h.t, "deb/"+name+".preinst")
-			writeFile(h.t, tree+"/DEBIAN/preinst", strings.Replace(preinst, "#VERSION_FLOOR#", readFile(h.t, "deb/version-floor"), 1))
+			h.addScript(tree, name, "preinst")
+		}
+		if version == aboveFloor && (name == keyringPackage || name == "tripod-kubectl") {
+			h.addScript(tree, name, "postrm")
 		}
 		mustRun(h.t, exec.Command("chmod", "-R", "755", tree+"/DEBIAN"))
 		mustRun(h.t, exec.Command("dpkg-deb", "--root-owner-group", "-Znone", "--build", tree, tree+".deb"))
 		args = append(args, tree+".deb")
 	}
 	return h.aptGet(args...)
+}
+
+// addScript puts a maintainer script into the tree of a package, as the build does.
+func (h floorHost) addScript(tree, name, script string) {
+	text := readFile(h.t, "deb/"+name+"."+script)
+	writeFile(h.t, tree+"/DEBIAN/"+script, strings.Replace(text, "#VERSION_FLOOR#", readFile(h.t, "deb/version-floor"), 1))
 }
 
 func (h floorHost) mustSucceed(out string, err error) string {
@@ -110,6 +120,20 @@ func TestPreinst_RefusesAnUpgradeFromBelowTheFloor(t *testing.T) {
 		h.mustSucceed(h.install(atFloor, daemon, "kubectl", "tripod-kubectl"))
 		h.mustSucceed(h.install(aboveFloor, upgradedPackages...))
 	}
+}
+
+// apt can add the other installed packages of the same source to an upgrade, and either of two is then unpacked last.
+func TestPreinst_RefusesTheKeyringWithTheOtherPackages(t *testing.T) {
+	for _, client := range []string{"kubectl", "tripod-kubectl"} {
+		h, all := newFloorHost(t), []string{"controld", "noded", keyringPackage, client}
+		h.mustSucceed(h.install(belowFloor, all...))
+		h.wantRefused(release.UpgradeFirst, aboveFloor, all...)
+		h.mustSucceed(h.install(atFloor, "controld", "noded"))
+		h.mustSucceed(h.install(aboveFloor, all...))
+		h.mustSucceed(h.aptGet("purge", keyringPackage, client))
+	}
+	h := newFloorHost(t) // A host without a daemon needs the keyring to verify a bundle.
+	h.mustSucceed(h.install(aboveFloor, keyringPackage))
 }
 
 func TestPreinst_RefusesWhileTheOtherDaemonIsBelowTheFloor(t *testing.T) {
