@@ -105,7 +105,8 @@ func applicationsEndHoldCommand() *cobra.Command {
 		Long: `After a restore, the cluster holds back the Jobs and hooks of each version of
 an application that may have run already. Run this command when you have
 installed all lost versions again. Versions that you install afterwards run
-their Jobs and hooks. Jobs that are already held back keep waiting.`,
+their Jobs and hooks. Jobs that are already held back keep waiting, and a
+version that is held stays held if you install it again.`,
 		Example: "  controld applications end-hold",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
