@@ -3,6 +3,7 @@
 package backup
 
 import (
+	"fmt"
 	"testing"
 )
 
@@ -92,6 +93,18 @@ func (s site) upgradeApplication(t *testing.T) {
 	s.operator.Run(t, applicationVersion, "first")
 	s.operator.Run(t, "cd /var/lib/controld; mv restored-applications/web.yaml applications/; sed -i s/first/second/ applications/web.yaml")
 	s.operator.AwaitEqual(t, applicationVersion, "second")
+
+	// A version's Jobs are held back until the operator ends the hold.
+	const addJob = "cd /var/lib/controld/applications; kubectl create job %[1]s --image absent.example/job:1 --dry-run=client -o yaml >.job; " +
+		"mv .job %[1]s.yaml"
+	const suspended = "kubectl get job %s -o jsonpath={.spec.suspend}"
+	s.operator.Run(t, fmt.Sprintf(addJob, "held"))
+	s.operator.AwaitEqual(t, fmt.Sprintf(suspended, "held"), "true")
+	s.operator.Run(t, "controld applications end-hold --yes", "run their Jobs and hooks")
+	s.operator.Run(t, fmt.Sprintf(addJob, "released"))
+	s.operator.AwaitEqual(t, fmt.Sprintf(suspended, "released"), "false")
+	s.operator.AwaitEqual(t, fmt.Sprintf(suspended, "held"), "true")
+	s.operator.Run(t, "controld applications remove --yes held; controld applications remove --yes released")
 }
 
 // takeOverDestination checks that the restored cluster writes backups, but only once the operator says so.
