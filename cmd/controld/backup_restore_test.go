@@ -53,7 +53,7 @@ func TestSiteRestore_TestRestorePrintsJSON(t *testing.T) {
 	var out strings.Builder
 	c.SetOut(&out)
 	c.SetContext(t.Context())
-	var site siteRestore
+	site := siteRestore{setState: sitebackup.Complete}
 	site.options.Alone, site.options.BackupSet = true, &sitebackup.Set{ID: "first"}
 	requireNoError(t, site.finish(c))
 	if got, want := strings.Join(strings.Fields(out.String()), ""), `{"source":"first","alone":true}`; got != want {

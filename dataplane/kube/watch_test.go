@@ -129,10 +129,15 @@ func TestNamesHearOfEveryService(t *testing.T) {
 	if all.ready != 2 || all.slices["default/pets"] != 1 || len(out.svcs) != 0 {
 		t.Errorf("ready with %d, slices %v, programmed %v", all.ready, all.slices, out.svcs)
 	}
+	// The fake loses a deletion between the list and the watch, but not a creation. So this waits for the watch too.
+	if _, err := client.CoreV1().Services("default").Create(ctx, service(nil), metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	out.wait(t, "the new Service", func() bool { return len(all.slices) == 3 })
 	if err := client.CoreV1().Services("default").Delete(ctx, "pets", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	out.wait(t, "the removal", func() bool { return len(all.slices) == 1 })
+	out.wait(t, "the removal", func() bool { return len(all.slices) == 2 })
 	cancel()
 	if err := <-done; err != nil {
 		t.Errorf("Watch ended with %v", err)
