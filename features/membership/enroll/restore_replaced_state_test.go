@@ -85,8 +85,8 @@ func TestRestore_NewHostNotesThatAnyApplicationMayHaveChanged(t *testing.T) {
 	must(t, err)
 	var lost applications.LostChanges
 	_, err = records.Store{Local: s}.Get(applications.LostChangesKey, &lost)
-	if err != nil || lost.UnknownAt.IsZero() || !strings.Contains(out, "until you start or skip them") {
-		t.Errorf("got %+v, %v and the output %q, want every application's next version held", lost, err, out)
+	if err != nil || lost.UnknownAt.IsZero() || !strings.Contains(out, "`controld applications end-hold`") {
+		t.Errorf("got %+v, %v and the output %q, want every version held, and the command that ends that", lost, err, out)
 	}
 }
 
