@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/features/ceph"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
@@ -165,19 +166,12 @@ func (s *attachments) releaseUnused(ctx context.Context) error {
 
 // runReleases releases the attachments of an earlier boot, and then each one that ends.
 func (s *attachments) runReleases(ctx context.Context) {
-	for failures := 0; ctx.Err() == nil; {
-		var retry <-chan time.Time
-		if err := s.releaseUnused(ctx); err == nil {
-			failures = 0
-		} else if retry, failures = time.After(releaseRetryInterval), failures+1; failures == 3 {
+	release := func() error { return s.releaseUnused(ctx) }
+	delay.Follow(ctx, s.wake, releaseRetryInterval, release, func(err error, failures int) {
+		if failures == 3 {
 			s.log.Warn("cannot return this node's unused Ceph keys; retrying", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-retry:
-		case <-s.wake:
-		}
-	}
+	})
 }
 
 // clientOf returns an attachment's own client.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -83,20 +84,12 @@ func (g *rollbackGuard) releaseAll(ctx context.Context) error {
 
 // run keeps the file current until ctx ends.
 func (g *rollbackGuard) run(ctx context.Context) error {
-	changed := g.Records.Changes(ctx, switchPrefix)
-	for failures := 0; ctx.Err() == nil; {
-		var retry <-chan time.Time
-		if err := g.syncFile(ctx); err == nil {
-			failures = 0
-		} else if retry, failures = time.After(guardRetryInterval), failures+1; failures == 3 {
+	update := func() error { return g.syncFile(ctx) }
+	delay.Follow(ctx, g.Records.Changes(ctx, switchPrefix), guardRetryInterval, update, func(err error, failures int) {
+		if failures == 3 {
 			g.Log.Warn("cannot update the list of shared volumes that prevent a rollback; retrying", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-retry:
-		case <-changed:
-		}
-	}
+	})
 	return nil
 }
 

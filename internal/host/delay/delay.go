@@ -34,6 +34,26 @@ func Repeat(ctx context.Context, interval time.Duration, work func()) {
 	}
 }
 
+// Follow calls work at once, after each signal on changed, and retryInterval after each failure, until ctx ends. report
+// gets each error with the number of failures in a row.
+func Follow(ctx context.Context, changed <-chan struct{}, retryInterval time.Duration, work func() error, report func(err error, failures int)) {
+	for failures := 0; ctx.Err() == nil; {
+		var retry <-chan time.Time
+		if err := work(); err != nil {
+			failures++
+			retry = time.After(retryInterval)
+			report(err, failures)
+		} else {
+			failures = 0
+		}
+		select {
+		case <-ctx.Done():
+		case <-retry:
+		case <-changed:
+		}
+	}
+}
+
 // Poll is like Until for a check that can fail. It returns the check's first error, or that of ctx.
 func Poll(ctx context.Context, interval time.Duration, check func(context.Context) (done bool, err error)) error {
 	for {

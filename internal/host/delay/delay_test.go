@@ -72,6 +72,31 @@ func TestRepeat_StartsAtOnce(t *testing.T) {
 	})
 }
 
+func TestFollow_RetriesOnlyAfterAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		changed := make(chan struct{}, 1)
+		time.AfterFunc(time.Minute, func() { changed <- struct{}{} })
+		failure := errors.New("failure")
+		results := []error{failure, failure, nil, failure, nil}
+		start := time.Now()
+		var calls []time.Duration
+		var counts []int
+		work := func() error {
+			calls = append(calls, time.Since(start))
+			return results[len(calls)-1]
+		}
+		Follow(ctx, changed, 10*time.Second, work, func(_ error, failures int) { counts = append(counts, failures) })
+		if want := []time.Duration{0, 10 * time.Second, 20 * time.Second, 60 * time.Second, 70 * time.Second}; !slices.Equal(calls, want) {
+			t.Errorf("got calls at %v, want %v", calls, want)
+		}
+		if want := []int{1, 2, 1}; !slices.Equal(counts, want) {
+			t.Errorf("got the failure counts %v, want %v", counts, want)
+		}
+	})
+}
+
 func TestPollFor_ReturnsTheErrorOfTheCheckOrTheTimeout(t *testing.T) {
 	failure := errors.New("failure")
 	for _, c := range []struct {

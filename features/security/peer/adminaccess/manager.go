@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -39,20 +40,9 @@ func (m Manager) Run(ctx context.Context) {
 	if !m.Security().Hardened() {
 		return
 	}
-	changes := m.Records.Changes(ctx, admincredential.Prefix)
-	for {
-		var retry <-chan time.Time
-		if err := m.copySeries(); err != nil {
-			m.Log.Error("cannot save the admin certificate series; retrying", "error", err)
-			retry = time.After(retryInterval)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-retry:
-		}
-	}
+	delay.Follow(ctx, m.Records.Changes(ctx, admincredential.Prefix), retryInterval, m.copySeries, func(err error, _ int) {
+		m.Log.Error("cannot save the admin certificate series; retrying", "error", err)
+	})
 }
 
 // Routes returns the routes for the series of admin certificates.
