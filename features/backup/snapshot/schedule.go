@@ -185,7 +185,7 @@ func (s *Schedule) lacksUrgentChange(own []snapshotapi.File) bool {
 	}
 	prefix := []byte(s.cfg.UrgentPrefix)
 	keys, err := s.cfg.Store.Range(&pb.RangeRequest{Key: prefix, RangeEnd: append(prefix, 0xff), KeysOnly: true, MinModRevision: saved + 1})
-	return err == nil && len(keys.Kvs) > 0
+	return err != nil || len(keys.Kvs) > 0 // If the store cannot be read, the attempt to take a snapshot reports that.
 }
 
 // cluster is the one whose snapshots are taken.
