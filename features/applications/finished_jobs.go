@@ -73,5 +73,5 @@ func (r *Record) skippedJobWarning() string {
 		version = "version " + r.Version
 	}
 	return fmt.Sprintf("the Job of %s was created and deleted before the restore; if kubectl shows one, that is the snapshot's; "+
-		"to create it again, %s", version, applyAgainAdvice)
+		"to create it again, %s", version, r.createJobAgainAdvice())
 }

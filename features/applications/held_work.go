@@ -38,10 +38,21 @@ func HoldUnfinishedChange(restored *v1.Secret) (bool, error) {
 // volumes, so only the operator can tell whether its hooks and Jobs must run again.
 func (r *Record) installsAgain() bool { return r.release.Deployed == nil && len(r.Objects) == 0 }
 
+// isHeldVersion reports whether the record's manifests may have run before a restore. Installing them again does not change that.
+func (r *Record) isHeldVersion() bool { return r.Stamp != "" && r.Stamp == r.RepeatedStamp }
+
+// createJobAgainAdvice says how to make the cluster create one of the application's Jobs again.
+func (r *Record) createJobAgainAdvice() string {
+	if r.isHeldVersion() {
+		return applyAgainAdvice + "; the Job is then held back, and `controld applications` shows how to start it"
+	}
+	return applyAgainAdvice
+}
+
 // holdRepeatedWork returns the object to apply for a manifest. A Job or pod that may have run before a restore is created
 // suspended or with a scheduling gate, and stays so until the operator releases it. live is nil if it does not exist.
 func (r *Record) holdRepeatedWork(manifest, live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
-	hold := r.Stamp != "" && r.Stamp == r.RepeatedStamp && doesWorkOnce(manifest)
+	hold := r.isHeldVersion() && doesWorkOnce(manifest)
 	if live != nil {
 		hold = isHeld(live)
 	}
@@ -94,7 +105,7 @@ func heldWorkAdvice(live *unstructured.Unstructured) string {
 		kind, patch = "job", `{"spec":{"suspend":false}}`
 	}
 	return fmt.Sprintf("because it may have run before the restore: to skip it, run `kubectl -n %[1]s delete %[2]s %[3]s`; "+
-		"to start it, run `kubectl -n %[1]s patch %[2]s %[3]s -p '%[4]s'`; %[5]s", live.GetNamespace(), kind, live.GetName(), patch, EndHoldAdvice)
+		"to start it, run `kubectl -n %[1]s patch %[2]s %[3]s -p '%[4]s'`", live.GetNamespace(), kind, live.GetName(), patch)
 }
 
 // deleteHeldHook deletes the last hook of a superseded operation if it is held back, so that it does not delay the next one.

@@ -82,11 +82,17 @@ func (l *LostChanges) AddVersion(restored, latest *v1.Secret, now time.Time) {
 // It notes in the record when the application has caught up with its lost version.
 func (l LostChanges) noteChange(r *Record, digest, version string) (mayHaveRun bool) {
 	lost, found := l.Versions[r.Name]
-	wasBehind := found && !r.CaughtUpWith.Equal(lost.At)
-	if wasBehind && lost.isReachedBy(digest, version) {
+	mayHaveRun = l.holdsNewVersions(r) || digest == lost.Digest || digest == lost.SnapshotDigest
+	if found && lost.isReachedBy(digest, version) {
 		r.CaughtUpWith = lost.At
 	}
-	return !l.UnknownAt.IsZero() || wasBehind || digest == lost.Digest || digest == lost.SnapshotDigest
+	return mayHaveRun
+}
+
+// holdsNewVersions reports whether any change of an application may repeat a lost one.
+func (l LostChanges) holdsNewVersions(r *Record) bool {
+	lost, found := l.Versions[r.Name]
+	return !l.UnknownAt.IsZero() || found && !r.CaughtUpWith.Equal(lost.At)
 }
 
 func digestOf(manifests []byte) string { return fmt.Sprintf("%x", sha256.Sum256(manifests)) }

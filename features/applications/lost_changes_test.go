@@ -72,7 +72,13 @@ func TestRestore_NewHostHoldsEveryVersionUntilTheOperatorEndsTheHold(t *testing.
 			c.Errorf("got the warnings %q, want the command that ends the hold", got)
 		}
 		c.history.Lost = LostChanges{}
+		if got := strings.Join(c.status("shop").Warnings, "\n"); strings.Contains(got, EndHoldAdvice) {
+			c.Errorf("got the warnings %q, want no advice to end a hold that has ended", got)
+		}
 		c.installEdit("a", true) // as on a second peer
+		if advice := decodeRecord(c.shopRecord()).createJobAgainAdvice(); !strings.Contains(advice, "held back") {
+			c.Errorf("got the advice %q, want it to say that the Job is held back again", advice)
+		}
 		c.installWithJob("4", false)
 	})
 }

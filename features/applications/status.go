@@ -84,6 +84,11 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 		if broken[name] != "" {
 			s.State, s.Problem = Broken, broken[name]
 		}
+		if r.isHeldVersion() && t.History != nil {
+			if err := t.reportHold(ctx, r, &s); err != nil {
+				return nil, err
+			}
+		}
 		if s.State == Applied && t.Jobs != nil {
 			if err := t.reportFailedJobs(ctx, r, &s); err != nil {
 				return nil, err
@@ -104,6 +109,18 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// reportHold adds a warning if the application's next version would be held too.
+func (t *ManifestWatcher) reportHold(ctx context.Context, r *Record, s *Status) error {
+	history, err := t.History(ctx)
+	if err != nil {
+		return err
+	}
+	if history.Lost.holdsNewVersions(r) {
+		s.Warnings = append(s.Warnings, "the Jobs and hooks of new versions are held back too: "+EndHoldAdvice)
+	}
+	return nil
 }
 
 // reportFailedJobs sets the FailedJobs and the Problem of an applied application.
@@ -129,7 +146,7 @@ func (t *ManifestWatcher) reportFailedJobs(ctx context.Context, r *Record, s *St
 		}
 	}
 	if len(lines) > 0 {
-		s.Problem = strings.Join(lines, "\n") + "\ndelete the Job to clear this report; to run it again, then " + applyAgainAdvice
+		s.Problem = strings.Join(lines, "\n") + "\ndelete the Job to clear this report; to run it again, then " + r.createJobAgainAdvice()
 	}
 	return nil
 }

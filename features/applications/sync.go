@@ -212,7 +212,7 @@ func (s *directorySync) repeatedStamp(r *Record, e entry, manifests []byte) stri
 	// This peer has stored these files before, and the cluster has lost that.
 	wasStored := s.ledger[r.Name] == e.fileMetadataHash
 	// Installing the package again, as on another peer, must not start the Jobs that the operator has skipped.
-	isStillHeld := !isNew && r.Stamp != "" && r.Stamp == r.RepeatedStamp
+	isStillHeld := !isNew && r.isHeldVersion()
 	if mayHaveRun || wasStored || isStillHeld {
 		return e.fileMetadataHash
 	}
