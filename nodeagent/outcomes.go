@@ -144,15 +144,20 @@ func (o *podOutcome) applyToPod(pod *v1.Pod) *v1.Pod {
 	return withStatus(pod, st)
 }
 
-// recordOutcome saves how the pod ended, once.
+// recordOutcome saves how the pod ended, once. Each later sync repeats a failed write: a pod often ends because the disk is full.
 func (w *worker) recordOutcome(in pods.Input) {
-	if w.outcome != nil {
+	if w.outcome != nil && w.outcomeErr == nil {
 		return
 	}
-	if w.outcome = outcomeOf(in, w.deps.now()); w.outcome == nil {
+	if w.outcome == nil {
+		w.outcome = outcomeOf(in, w.deps.now())
+	}
+	if w.outcome == nil {
 		return
 	}
-	if err := w.deps.outcomes.save(w.UID(), w.outcome); err != nil {
-		w.log.Warn("cannot record how the pod ended; a snapshot restore may run it again", "err", err)
+	err := w.deps.outcomes.save(w.UID(), w.outcome)
+	if err != nil && w.outcomeErr == nil {
+		w.log.Warn("cannot record how the pod ended; retrying, because a snapshot restore could run it again", "err", err)
 	}
+	w.outcomeErr = err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -157,11 +158,13 @@ func TestWorker_RestoredPodDoesNotRunAgain(t *testing.T) {
 		inSnapshot v1.PodPhase
 		deleted    bool // while it ran
 		reset      bool // the node has lost its state
+		unsaved    bool // the first write of the outcome fails
 		want       v1.PodPhase
 		exit       int32
 	}{
 		{name: "running in the snapshot", inSnapshot: v1.PodRunning, want: v1.PodSucceeded},
 		{name: "pending in the snapshot", inSnapshot: v1.PodPending, want: v1.PodSucceeded},
+		{name: "first write failed", inSnapshot: v1.PodPending, unsaved: true, want: v1.PodSucceeded},
 		{name: "deleted while it ran", inSnapshot: v1.PodPending, deleted: true, want: v1.PodFailed},
 		{name: "node was reset", inSnapshot: v1.PodRunning, reset: true, want: v1.PodFailed, exit: 137},
 	} {
@@ -178,7 +181,18 @@ func TestWorker_RestoredPodDoesNotRunAgain(t *testing.T) {
 				n.workers.remove(pending)
 			}
 			h.containers["job-a"].State = runtimeapi.ContainerState_CONTAINER_EXITED
-			_, _, _ = n.workers.get(pending.UID).advance(t.Context()) // The mock runtime cannot remove containers.
+			advance := func() { _, _, _ = n.workers.get(pending.UID).advance(t.Context()) } // The mock runtime cannot remove containers.
+			if c.unsaved {
+				obstacle := filepath.Join(dir, OutcomesDir)
+				if err := os.WriteFile(obstacle, nil, 0o600); err != nil {
+					t.Fatal(err)
+				}
+				advance()
+				if err := os.Remove(obstacle); err != nil {
+					t.Fatal(err)
+				}
+			}
+			advance()
 
 			if c.reset {
 				dir = t.TempDir()

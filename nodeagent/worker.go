@@ -57,6 +57,7 @@ type worker struct {
 	// For run's goroutine alone.
 	waitsFor     []*worker   // see waitsForDisplacedPods
 	outcome      *podOutcome // nil until the pod has finished on this node
+	outcomeErr   error       // from the last attempt to save outcome
 	times        pods.Timeline
 	limits       cgroups.Limits // of the pod's cgroup, once it is prepared
 	checkpointed **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update

@@ -1,15 +1,10 @@
 package alive
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
-	"io/fs"
-	"os"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/statefile"
 )
 
 // loadState returns the nodes that the previous process considered dead.
@@ -17,13 +12,7 @@ func (w *Watch) loadState() (nodes []string) {
 	if w.cfg.StateFile == "" {
 		return nil
 	}
-	b, err := os.ReadFile(w.cfg.StateFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err == nil {
-		err = json.Unmarshal(b, &nodes)
-	}
+	nodes, err := statefile.Read[[]string](w.cfg.StateFile)
 	if err != nil {
 		w.log.Warn("cannot read the saved list of dead nodes; they are treated as alive until the control plane marks them NotReady", "err", err)
 		return nil
@@ -31,25 +20,22 @@ func (w *Watch) loadState() (nodes []string) {
 	return nodes
 }
 
-// saveLoop stores the list of dead nodes until ctx is done. It has its own goroutine, so that a slow disk does not
-// delay pings.
+// saveLoop stores the list of dead nodes until ctx is done.
 func (w *Watch) saveLoop(ctx context.Context) {
 	if w.cfg.StateFile == "" {
 		return
 	}
+	writer := statefile.NewWriter[[]string](w.cfg.StateFile, func(err error) {
+		w.log.Warn("cannot save the list of dead nodes; retrying, because they would count as alive after a restart of noded", "err", err)
+	})
+	defer writer.Close()
 	for saved := w.loadState(); ; {
 		select {
 		case <-ctx.Done():
 		case <-w.saveRequested:
 		}
 		if current := w.deadNodes(); !slices.Equal(current, saved) {
-			b, err := json.Marshal(current)
-			if err == nil {
-				err = atomicfile.Write(w.cfg.StateFile, bytes.NewReader(b), 0o600)
-			}
-			if err != nil {
-				w.log.Warn("cannot save the list of dead nodes; after a restart of noded they are treated as alive until the control plane marks them NotReady", "err", err)
-			}
+			writer.Save(current)
 			saved = current
 		}
 		if ctx.Err() != nil {

@@ -181,6 +181,7 @@ func (c *Client) Run(ctx context.Context, period time.Duration) {
 		case <-t.C:
 			t.Reset(period)
 			c.checkPeriodically(ctx)
+			c.set.retrySave()
 			if c.skippedChecks > 0 {
 				t.Reset(SkippedCheckDelay)
 			}

@@ -2,6 +2,9 @@ package peers
 
 import (
 	"crypto/x509"
+	"os"
+	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -51,6 +54,35 @@ func TestRun_ReconsidersASkippedCheckSoon(t *testing.T) {
 			if got, want := <-asked, time.Duration(seconds)*time.Second; got != want {
 				t.Errorf("got a decision after %s, want %s", got, want)
 			}
+		}
+	})
+}
+
+func TestRun_SavesThePeersAgainAfterAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "peers.json")
+		s, err := Open(path, "127.0.0.1:1") // The client has no connection, so a check sends nothing.
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Mkdir(path, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Update([]string{"127.0.0.1:2"}); err == nil {
+			t.Fatal("got no error although a directory is in the file's place")
+		}
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+		go NewClient(ClientConfig{Set: s}).Run(t.Context(), 15*time.Second)
+		time.Sleep(16 * time.Second)
+		synctest.Wait()
+		restarted, err := Open(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := restarted.Candidates(); !slices.Contains(got, "127.0.0.1:2") {
+			t.Errorf("got the peers %v after a restart, want the learned one among them", got)
 		}
 	})
 }

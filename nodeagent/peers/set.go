@@ -35,6 +35,7 @@ type Set struct {
 	conns   map[*conn]struct{}
 
 	failedOverAt time.Time // when a dial last replaced the current peer
+	isUnsaved    bool      // the last write of the file failed
 }
 
 // file is the persisted form.
@@ -211,10 +212,20 @@ func (s *Set) save() error {
 	if err != nil {
 		return err
 	}
-	if err := pki.WriteFile(s.path, append(b, '\n'), 0o600); err != nil {
+	err = pki.WriteFile(s.path, append(b, '\n'), 0o600)
+	if s.isUnsaved = err != nil; s.isUnsaved {
 		return fmt.Errorf("save the list of API peers: %w", err)
 	}
 	return nil
+}
+
+// retrySave repeats a write that has failed. Otherwise, a restart would try peers that may all have been replaced.
+func (s *Set) retrySave() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isUnsaved {
+		_ = s.save() // Update has reported the failure.
+	}
 }
 
 // Save writes the file even if nothing changed since it was read.

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/dataplane/announce"
+	"github.com/tripod-cluster/tripod/internal/host/statefile"
 )
 
 const (
@@ -79,7 +80,7 @@ type L2Announcer struct {
 	nodes            []nodeInfo // as of the last reconcile
 	reports          nodeReports
 	probes           prober
-	state            stateWriter
+	state            *statefile.Writer[map[netip.Addr]string]
 
 	mu                 sync.Mutex
 	unannouncedReasons map[netip.Addr]string // why an owned address is not announced
@@ -112,9 +113,9 @@ func New(cfg Config) *L2Announcer {
 		yieldedAddrs: map[netip.Addr]bool{}, conns: map[connKey]*announce.Conn{}, lastOwner: map[netip.Addr]string{}, unannouncedReasons: map[netip.Addr]string{},
 		concededAt: map[netip.Addr]time.Time{},
 		probes:     prober{skipProbeAfter: map[netip.Addr]time.Time{}}, local: localStatus{changed: make(trigger, 1)},
-		state: stateWriter{file: cfg.StateFile, onError: func(err error) {
-			cfg.Logger.Warn("cannot save the held load balancer addresses; they will move when noded restarts", "err", err)
-		}}}
+		state: statefile.NewWriter[map[netip.Addr]string](cfg.StateFile, func(err error) {
+			cfg.Logger.Warn("cannot save the held load balancer addresses; retrying, because they would move when noded restarts", "err", err)
+		})}
 }
 
 // Addresses returns the addresses that this node currently holds.
@@ -198,7 +199,7 @@ func (k *L2Announcer) close() {
 		_ = w.Close()
 	}
 	k.handoverRules.close()
-	k.state.wait()
+	k.state.Close()
 }
 
 // reconcile acquires the addresses that this node owns and schedules the release of the others. It returns false if it

@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/dataplane/announce"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/host/statefile"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -70,10 +71,10 @@ func TestL2_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", makeDualStack), "a")
 	var hung atomic.Bool
-	k.state.write = func(file string, state any) error {
+	k.state.Write = func(file string, state map[netip.Addr]string) error {
 		<-t.Context().Done()
 		hung.Store(true)
-		return writeState(file, state)
+		return statefile.Write(file, state)
 	}
 	k.advance(t, 2*Lifetime)
 	if h.addressLifetime(t, web) == 0 || h.addressLifetime(t, web6) == 0 || hung.Load() {

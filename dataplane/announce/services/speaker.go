@@ -18,6 +18,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/dataplane/announce/bgp"
+	"github.com/tripod-cluster/tripod/internal/host/statefile"
 )
 
 const (
@@ -56,7 +57,7 @@ type Speaker struct {
 	peerErrors        []peerError
 	withdrawAt        map[netip.Addr]time.Time // deadlines for routes whose Service lost its allocation annotation
 	emitsEventsFor    map[netip.Addr]bool      // addresses for which this node writes the Service's events
-	state             stateWriter
+	state             *statefile.Writer[routePlan]
 
 	mu               sync.Mutex // guards the fields below, which only Run writes
 	advertised       routePlan
@@ -68,9 +69,9 @@ type Speaker struct {
 func NewSpeaker(cfg SpeakerConfig) *Speaker {
 	wake, groupVersion := make(trigger, 1), schema.GroupVersion{Group: pool.Group, Version: "v1"}
 	return &Speaker{cfg: cfg, wake: wake, rejectRuleTables: dualStackNFTables{name: rejectTable},
-		state: stateWriter{file: cfg.StateFile, onError: func(err error) {
-			cfg.Logger.Warn("cannot save the BGP state; after a restart of noded, routes may be wrong until the control plane is reachable", "err", err)
-		}},
+		state: statefile.NewWriter[routePlan](cfg.StateFile, func(err error) {
+			cfg.Logger.Warn("cannot save the BGP state; retrying, because routes could be wrong after a restart of noded", "err", err)
+		}),
 		routers: lazyInformer[router, *router]{client: cfg.Client, wake: wake, resource: groupVersion.WithResource("bgppeers")},
 		pools:   lazyInformer[addressPool, *addressPool]{client: cfg.Client, wake: wake, resource: groupVersion.WithResource("addresspools")},
 		secrets: lazyInformer[bgpPasswordSecret, *bgpPasswordSecret]{client: cfg.Client, wake: wake, resource: corev1.SchemeGroupVersion.WithResource("secrets"),
@@ -160,7 +161,7 @@ func (s *Speaker) reconcile(ctx context.Context, now time.Time) (requeueAfter ti
 	}
 	if !reflect.DeepEqual(next, s.advertised) {
 		s.applyPlan(next, false)
-		s.state.save(next)
+		s.state.Save(next)
 	}
 	s.recordRouteEvents(snap, had, has)
 	return requeueAfter, problem
@@ -216,7 +217,7 @@ func (s *Speaker) applyPlan(next routePlan, restarted bool) {
 // adoptPreviousRoutes advertises the previous process's routes again if its nftables rules still exist, which they do not after a
 // reboot.
 func (s *Speaker) adoptPreviousRoutes() {
-	was, err := readState[routePlan](s.cfg.StateFile)
+	was, err := statefile.Read[routePlan](s.cfg.StateFile)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot read the saved BGP state; no routes are advertised until the control plane is reachable", "err", err)
 	} else if len(was) > 0 && s.rejectRuleTables.exist() {
@@ -232,5 +233,5 @@ func (s *Speaker) closeSessions() {
 	for _, session := range s.sessions {
 		end(session)
 	}
-	s.state.wait()
+	s.state.Close()
 }

@@ -1,15 +1,10 @@
 package guard
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
-	"io/fs"
-	"os"
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy"
-	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/statefile"
 )
 
 // saveInterval is how often changes that affect no pod's isolation are saved.
@@ -17,22 +12,21 @@ const saveInterval = 10 * time.Second
 
 // loadStateFile reads the State that the previous process saved.
 func (g *Guard) loadStateFile() {
-	b, err := os.ReadFile(g.cfg.File)
-	if err == nil {
-		st := &netpolicy.State{}
-		if err = json.Unmarshal(b, st); err == nil {
-			g.state, g.savedPods = st, st.Pods
-			for uid, p := range st.Pods {
-				if len(p.Addrs) > 0 {
-					g.podIPsByUID[uid] = p.Addrs
-				}
-			}
-			g.markDirty()
+	st, err := statefile.Read[*netpolicy.State](g.cfg.File)
+	if err != nil {
+		g.cfg.Log.Warn("the saved network policy state cannot be read; waiting for the control plane to send it again", "err", err)
+		return
+	}
+	if st == nil {
+		return
+	}
+	g.state, g.savedPods = st, st.Pods
+	for uid, p := range st.Pods {
+		if len(p.Addrs) > 0 {
+			g.podIPsByUID[uid] = p.Addrs
 		}
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		g.cfg.Log.Warn("the saved network policy state cannot be read; waiting for the control plane to send it again", "err", err)
-	}
+	g.markDirty()
 }
 
 // saveIfChanged saves the current State unless it is already on disk.
@@ -45,13 +39,14 @@ func (g *Guard) saveIfChanged() {
 	}
 }
 
+// saveStateFile leaves savedGeneration unchanged after a failure, so that saveIfChanged tries again.
 func (g *Guard) saveStateFile(st *netpolicy.State, generation uint64) {
-	b, err := json.Marshal(st)
-	if err == nil {
-		err = atomicfile.Write(g.cfg.File, bytes.NewReader(b), 0o600)
+	err := statefile.Write(g.cfg.File, st)
+	if err != nil && !g.isSaveFailing {
+		g.cfg.Log.Warn("cannot save the network policy state; retrying, because a reboot without a reachable peer would use an older one", "err", err)
 	}
-	if err != nil {
-		g.cfg.Log.Warn("cannot save the network policy state; after a reboot, pods will wait for the control plane", "err", err)
+	if g.isSaveFailing = err != nil; g.isSaveFailing {
+		return
 	}
 	g.savedPods, g.savedAt, g.savedGeneration = st.Pods, time.Now(), generation
 }

@@ -70,6 +70,7 @@ type Guard struct {
 	savedPods               map[string]*netpolicy.Pod
 	savedAt                 time.Time
 	savedGeneration         uint64 // the generation that is on disk
+	isSaveFailing           bool
 	delegatedToOtherCNI     bool   // enforcement is left to a third-party CNI
 	hasRulesFromPreviousRun bool   // the kernel has rules of an earlier process
 	lastProblem             string // the problem found by the last periodic check

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/rules"
 	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/host/statefile"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -264,6 +265,25 @@ func TestGuard_ReportsAndRewritesCorruptStateFile(t *testing.T) {
 	if l = startGuard(t, file, nil); l.snapshotStateToEnforce() == nil {
 		t.Error("got no state after a restart, want the rewritten file loaded")
 	}
+}
+
+func TestGuard_SavesAgainAfterAFailure(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	dir := filepath.Join(t.TempDir(), "missing")
+	file := filepath.Join(dir, "policies.json")
+	l := startGuard(t, file, nil)
+	l.Update(defaultDeny("a"))
+	mustAdmitPod(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
+	poll.Until(t, time.Minute, "the save to fail", func() bool { return strings.Contains(l.log.String(), "cannot save") })
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	poll.Until(t, time.Minute, "the state to be saved without another change", func() bool {
+		saved, err := statefile.Read[netpolicy.State](file)
+		return err == nil && saved.Pods["a"] != nil
+	})
 }
 
 func TestAdmit_UnisolatedPodDespiteRuleError(t *testing.T) {

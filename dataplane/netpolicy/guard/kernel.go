@@ -75,7 +75,7 @@ func (g *Guard) checkDrift() bool {
 			drifted = drifted || t.existsInKernel
 		}
 	}
-	if time.Since(g.savedAt) >= saveInterval {
+	if g.isSaveFailing || time.Since(g.savedAt) >= saveInterval {
 		g.saveIfChanged()
 	}
 	return drifted || g.hasRulesFromPreviousRun
