@@ -185,7 +185,8 @@ func (s *Schedule) lacksUrgentChange(own []snapshotapi.File) bool {
 	}
 	prefix := []byte(s.cfg.UrgentPrefix)
 	keys, err := s.cfg.Store.Range(&pb.RangeRequest{Key: prefix, RangeEnd: append(prefix, 0xff), KeysOnly: true, MinModRevision: saved + 1})
-	return err != nil || len(keys.Kvs) > 0 // If the store cannot be read, the attempt to take a snapshot reports that.
+	// The read fails only under a corruption alarm. Extra snapshots would then push out the good ones.
+	return err == nil && len(keys.Kvs) > 0
 }
 
 // cluster is the one whose snapshots are taken.
