@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	batchv1 "k8s.io/api/batch/v1"
 	v1 "k8s.io/api/core/v1"
@@ -76,6 +77,7 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 			}
 		}
 	}
+	readHistory := sync.OnceValues(func() (ClusterHistory, error) { return t.History(ctx) })
 	out := []Status{}
 	for _, name := range names {
 		r := all[name]
@@ -85,8 +87,12 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 			s.State, s.Problem = Broken, broken[name]
 		}
 		if r.isHeldVersion() && t.History != nil {
-			if err := t.reportHold(ctx, r, &s); err != nil {
+			history, err := readHistory()
+			if err != nil {
 				return nil, err
+			}
+			if history.Lost.holdsNewVersions(r) {
+				s.Warnings = append(s.Warnings, "the Jobs and hooks of new versions are held back too: "+EndHoldAdvice)
 			}
 		}
 		if s.State == Applied && t.Jobs != nil {
@@ -109,18 +115,6 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 		out = append(out, s)
 	}
 	return out, nil
-}
-
-// reportHold adds a warning if the application's next version would be held too.
-func (t *ManifestWatcher) reportHold(ctx context.Context, r *Record, s *Status) error {
-	history, err := t.History(ctx)
-	if err != nil {
-		return err
-	}
-	if history.Lost.holdsNewVersions(r) {
-		s.Warnings = append(s.Warnings, "the Jobs and hooks of new versions are held back too: "+EndHoldAdvice)
-	}
-	return nil
 }
 
 // reportFailedJobs sets the FailedJobs and the Problem of an applied application.
