@@ -103,7 +103,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	synced := a.watch.start(ctx, &wg)
 	wg.Go(func() { a.fencing.Run(ctx) })
 	wg.Go(func() { a.mirrors.Run(ctx) })
-	wg.Go(func() { a.env.backfillCheckpoints(ctx) })
+	wg.Go(func() { a.env.keepCheckpointsComplete(ctx) })
 	wg.Go(func() {
 		if delay.Sleep(ctx, offlineStartDelay) {
 			a.offline.startCheckpointedPods(ctx, checkpointed)

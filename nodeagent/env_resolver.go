@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/env"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/checkpoint"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
@@ -111,6 +112,16 @@ func (r *envResolver) servicesBeforeSync(links bool) ([]*v1.Service, error) {
 		return nil, fmt.Errorf("get the Service kubernetes: %w", err)
 	}
 	return []*v1.Service{s}, nil
+}
+
+// keepCheckpointsComplete calls backfillCheckpoints at startup, and again after a failed write, until ctx ends.
+func (r *envResolver) keepCheckpointsComplete(ctx context.Context) {
+	r.backfillCheckpoints(ctx)
+	for delay.Sleep(ctx, saveRetryInterval) {
+		if r.checkpoints.TakeFailure() {
+			r.backfillCheckpoints(ctx)
+		}
+	}
 }
 
 // backfillCheckpoints waits for the API server and then fetches every object that the running pods needed at their

@@ -96,7 +96,7 @@ func (w *worker) updateCheckpoint(in pods.Input) {
 	if in.Gone || in.Stop != nil || pods.Terminal(p) {
 		p = nil
 	}
-	if w.checkpointed != nil && *w.checkpointed == p {
+	if w.checkpointed != nil && *w.checkpointed == p && w.checkpointErr == nil {
 		return
 	}
 	w.checkpointed = &p
@@ -106,7 +106,16 @@ func (w *worker) updateCheckpoint(in pods.Input) {
 	} else {
 		err = w.deps.checkpoints.SavePod(p)
 	}
-	if err != nil {
-		w.log.Warn("cannot update the pod checkpoint; after a reboot the pod will wait for the control plane", "err", err)
+	if err != nil && w.checkpointErr == nil {
+		w.log.Warn("cannot update the pod checkpoint; retrying, because the pod would wait for the control plane after a reboot", "err", err)
 	}
+	w.checkpointErr = err
+}
+
+// saveRetryInterval is the pause before a failed write of a pod's state is repeated. A full disk usually gets room again.
+const saveRetryInterval = 20 * time.Second
+
+// hasUnsavedState reports whether the next sync has a failed write to repeat.
+func (w *worker) hasUnsavedState() bool {
+	return w.checkpointErr != nil || w.outcomeErr != nil || w.unsavedStop.Load() != nil
 }

@@ -41,7 +41,16 @@ func (s *terminationStore) path(uid types.UID) string {
 func (w *worker) terminateAndRecord(s pods.Stop) {
 	w.end(s) // Stop first, because writing to a full disk may be slow.
 	if err := w.deps.terminations.save(w.ref.UID, s); err != nil {
-		w.log.Warn("cannot save the pod's termination reason; if noded restarts before the API server receives it, the pod will keep running", "err", err)
+		w.log.Warn("cannot save the pod's termination reason; retrying, because a restart of noded could lose it", "err", err)
+		w.unsavedStop.Store(&s)
+		w.poke()
+	}
+}
+
+// retryTerminationRecord repeats a failed write of terminateAndRecord.
+func (w *worker) retryTerminationRecord() {
+	if s := w.unsavedStop.Load(); s != nil && w.deps.terminations.save(w.ref.UID, *s) == nil {
+		w.unsavedStop.CompareAndSwap(s, nil)
 	}
 }
 

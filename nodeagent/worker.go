@@ -51,18 +51,20 @@ type worker struct {
 	// stopped is set while the pod has no process and will get none, as the worker has seen in the runtime.
 	stopped atomic.Bool
 
-	userNamespaceCounted atomic.Bool // see countUserNamespaceFailure
-	dueTagChecks         sync.Map    // has a containerImage for each run of checkTagLater
+	unsavedStop          atomic.Pointer[pods.Stop] // see terminateAndRecord
+	userNamespaceCounted atomic.Bool               // see countUserNamespaceFailure
+	dueTagChecks         sync.Map                  // has a containerImage for each run of checkTagLater
 
 	// For run's goroutine alone.
-	waitsFor     []*worker   // see waitsForDisplacedPods
-	outcome      *podOutcome // nil until the pod has finished on this node
-	outcomeErr   error       // from the last attempt to save outcome
-	times        pods.Timeline
-	limits       cgroups.Limits // of the pod's cgroup, once it is prepared
-	checkpointed **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update
-	resizes      bool           // the pod was told to be getting other resources
-	lastIPs      []v1.PodIP     // the last addresses that the pod had
+	waitsFor      []*worker   // see waitsForDisplacedPods
+	outcome       *podOutcome // nil until the pod has finished on this node
+	outcomeErr    error       // from the last attempt to save outcome
+	times         pods.Timeline
+	limits        cgroups.Limits // of the pod's cgroup, once it is prepared
+	checkpointed  **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update
+	checkpointErr error          // from the last attempt to save checkpointed
+	resizes       bool           // the pod was told to be getting other resources
+	lastIPs       []v1.PodIP     // the last addresses that the pod had
 
 	images    map[string]*runtimeapi.Image // checked for the next start, by container name
 	born      time.Time                    // when the pod was first seen; zero once a container of it started
@@ -287,6 +289,9 @@ func (w *worker) nextWake(until time.Time) time.Duration {
 	if d := w.deadline(); !d.IsZero() && (until.IsZero() || d.Before(until)) {
 		until = d
 	}
+	if retry := time.Now().Add(saveRetryInterval); w.hasUnsavedState() && (until.IsZero() || retry.Before(until)) {
+		until = retry
+	}
 	if until.IsZero() {
 		return 0
 	}
@@ -333,6 +338,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 			in.Pod = w.outcome.applyToPod(in.Pod)
 		}
 		w.updateCheckpoint(in)
+		w.retryTerminationRecord()
 		w.updateCPUPinning(ctx, in)
 		w.watchProbes(ctx, &in)
 		if wait, err := w.mustWaitForOtherPods(ctx, in); err != nil {

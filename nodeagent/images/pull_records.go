@@ -33,6 +33,7 @@ type PullRecords struct {
 	pullRecordsFile
 	activePullsByImage map[string]int // number of running pulls by requested reference
 	pruneGeneration    int            // incremented each time Prune lists the images
+	isUnsaved          bool           // the last write has failed, so Prune repeats it
 }
 
 // pullRecordsFile is the on-disk format of PullRecords.
@@ -204,7 +205,7 @@ func (p *PullRecords) Prune(ctx context.Context, svc internalapi.ImageManagerSer
 	defer p.mu.Unlock()
 	n := len(p.Images)
 	maps.DeleteFunc(p.Images, func(id string, im *pulledImage) bool { return !present[id] && im.pruneGenerationAtPull < current })
-	if len(p.Images) == n && !p.Lost {
+	if len(p.Images) == n && !p.Lost && !p.isUnsaved {
 		return nil
 	}
 	for id := range present {
@@ -227,7 +228,7 @@ func (p *PullRecords) save() error {
 	if err == nil {
 		err = atomicfile.Write(p.path, bytes.NewReader(b), 0o600)
 	}
-	if err != nil {
+	if p.isUnsaved = err != nil; p.isUnsaved {
 		return fmt.Errorf("write the image pull records: %w", err)
 	}
 	return nil

@@ -163,6 +163,23 @@ func TestPullRecords_PruneAndCorruptFile(t *testing.T) {
 	}
 }
 
+func TestPullRecords_PruneRepeatsAFailedWrite(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "missing")
+	records := OpenPullRecords(filepath.Join(dir, "pulled.json"), slog.New(slog.DiscardHandler))
+	s := &store{have: map[string]bool{privateImage: true}}
+	images, err := s.ListImages(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	records.recordPullSuccess(privateImage, images[0].Id, nil)
+	if err := errors.Join(os.Mkdir(dir, 0o700), records.Prune(t.Context(), s)); err != nil {
+		t.Fatal(err)
+	}
+	if got := OpenPullRecords(records.path, records.log).Images; got[images[0].Id] == nil {
+		t.Errorf("got the records %v after a restart, want the pulled image", got)
+	}
+}
+
 func TestPuller_ErrorMentionsSecrets(t *testing.T) {
 	s := &store{have: map[string]bool{}, user: "u"}
 	bad := pullSecret("bad", "r.example", "u")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -55,7 +56,12 @@ type Store struct {
 	NodeName string
 	Dirs     PodDirs
 	Logger   *slog.Logger
+
+	hasFailed atomic.Bool
 }
+
+// TakeFailure reports whether Fetch has failed to save an object since the last call.
+func (s *Store) TakeFailure() bool { return s.hasFailed.Swap(false) }
 
 func (s *Store) checkpointForPod(uid types.UID) recall.Checkpoint {
 	return recall.Checkpoint(s.Dirs.PodDir(uid))
@@ -133,8 +139,8 @@ func Fetch[T any](s *Store, pod *v1.Pod, key recall.ObjectKey, get func() (T, er
 	default:
 		saveErr = errors.Join(saved.Drop(absent), saved.Save(key, v))
 	}
-	if saveErr != nil {
-		s.Logger.Warn("cannot checkpoint an object that the pod needs; after a reboot the pod will wait for the control plane", "pod", pod.Namespace+"/"+pod.Name, "err", saveErr)
+	if saveErr != nil && !s.hasFailed.Swap(true) {
+		s.Logger.Warn("cannot checkpoint an object that the pod needs; retrying, because the pod would wait for the control plane after a reboot", "pod", pod.Namespace+"/"+pod.Name, "err", saveErr)
 	}
 	return v, err
 }
