@@ -73,8 +73,9 @@ var (
 	// opening parenthesis.
 	seriesSelectorPattern = regexp.MustCompile(`\b(up|[a-z]+(?:_[a-z]+)+)\b(\{[^}]*\}|\()?`)
 	// optionalSeries matches series that a healthy peer may lack: those of snapshot destinations that the fleet does
-	// not have, that of hosts that are switched off, health warnings, and one that appears ten minutes after startup.
-	optionalSeries = regexp.MustCompile(`place!="directory"|^controld_snapshot_check_success$|^controld_node_switched_off$|^tripod_health_warnings\{`)
+	// not have, that of hosts that are switched off, health warnings, one that appears ten minutes after startup, and the
+	// targets of jobs that an operator adds.
+	optionalSeries = regexp.MustCompile(`place!="directory"|^controld_snapshot_check_success$|^controld_node_switched_off$|^tripod_health_warnings\{|^up\{job!~`)
 )
 
 func (s exampleCluster) checkRuleSeriesExist(t *testing.T) {
