@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"time"
 
-	gobgp "github.com/osrg/gobgp/v3/pkg/packet/bgp"
+	gobgp "github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
 // connection is the state machine of one connection to a router, starting in OpenSent (RFC 4271 section 8.2.2).
@@ -33,7 +33,11 @@ func (x *connection) run(ctx context.Context) error {
 	in := make(chan readResult)
 	go x.readLoop(ctx, in)
 	x.params.initLocalOffer(x.conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap())
-	err := x.send(x.params.openMessage(x.session.cfg.Restarted && x.session.State().Drops == 0))
+	open, err := x.params.openMessage(x.session.cfg.Restarted && x.session.State().Drops == 0)
+	if err != nil {
+		return fmt.Errorf("encode the OPEN message: %w", err)
+	}
+	err = x.send(open)
 	holdTimer := time.NewTimer(ioTimeout)
 	var keepalive <-chan time.Time
 	for err == nil {
@@ -119,7 +123,11 @@ func (x *connection) sendRouteUpdates(all bool) error {
 	var out []*gobgp.BGPMessage
 	for a := range x.sentRoutes {
 		if _, ok := want[a]; !ok {
-			out = append(out, withdrawalMessage(a))
+			withdrawal, err := withdrawalMessage(a)
+			if err != nil {
+				return fmt.Errorf("encode the withdrawal of %s: %w", a, err)
+			}
+			out = append(out, withdrawal)
 			delete(x.sentRoutes, a)
 		}
 	}
@@ -128,7 +136,11 @@ func (x *connection) sendRouteUpdates(all bool) error {
 			continue
 		}
 		if had, ok := x.sentRoutes[a]; all || !ok || !reflect.DeepEqual(had, r) {
-			out = append(out, x.params.updateMessage(a, r))
+			update, err := x.params.updateMessage(a, r)
+			if err != nil {
+				return fmt.Errorf("encode the route to %s: %w", a, err)
+			}
+			out = append(out, update)
 			x.sentRoutes[a] = r
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	gobgp "github.com/osrg/gobgp/v3/pkg/packet/bgp"
+	gobgp "github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
 func dualStackOffer(localASN, peerASN uint32) *sessionParams {
@@ -24,7 +24,15 @@ func dualStackOffer(localASN, peerASN uint32) *sessionParams {
 // yields a usable hold time and the same session after a round trip.
 func FuzzMessage(f *testing.F) {
 	router := dualStackOffer(64500, 64512)
-	for _, m := range []*gobgp.BGPMessage{router.openMessage(true), router.updateMessage(router.ID, Route{}),
+	open, err := router.openMessage(true)
+	if err != nil {
+		f.Fatal(err)
+	}
+	update, err := router.updateMessage(router.ID, Route{})
+	if err != nil {
+		f.Fatal(err)
+	}
+	for _, m := range []*gobgp.BGPMessage{open, update,
 		gobgp.NewBGPKeepAliveMessage(), gobgp.NewBGPNotificationMessage(6, 2, nil), gobgp.NewBGPRouteRefreshMessage(1, 0, 1)} {
 		seed, err := m.Serialize()
 		if err != nil {

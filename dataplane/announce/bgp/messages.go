@@ -11,17 +11,17 @@ import (
 	"slices"
 	"time"
 
-	gobgp "github.com/osrg/gobgp/v3/pkg/packet/bgp"
+	gobgp "github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
 // sessionParams holds the parameters of one connection: first the local offer, then the negotiated result.
 type sessionParams struct {
 	Peering
-	nextHops    map[gobgp.RouteFamily]netip.Addr // this host's next hop for each advertised address family
-	fourByteASN bool                             // the router supports four-byte AS numbers
+	nextHops    map[gobgp.Family]netip.Addr // this host's next hop for each advertised address family
+	fourByteASN bool                        // the router supports four-byte AS numbers
 }
 
-func familyOf(a netip.Addr) gobgp.RouteFamily {
+func familyOf(a netip.Addr) gobgp.Family {
 	if a.Is6() {
 		return gobgp.RF_IPv6_UC
 	}
@@ -29,7 +29,7 @@ func familyOf(a netip.Addr) gobgp.RouteFamily {
 }
 
 func (t *sessionParams) initLocalOffer(local netip.Addr) {
-	t.nextHops = map[gobgp.RouteFamily]netip.Addr{familyOf(local): local}
+	t.nextHops = map[gobgp.Family]netip.Addr{familyOf(local): local}
 	if t.OtherHop.IsValid() {
 		hop := t.OtherHop
 		if !t.Multihop {
@@ -47,7 +47,7 @@ func twoByteASN(asn uint32) uint16 {
 	return uint16(asn)
 }
 
-func (t *sessionParams) openMessage(restarted bool) *gobgp.BGPMessage {
+func (t *sessionParams) openMessage(restarted bool) (*gobgp.BGPMessage, error) {
 	var capabilities []gobgp.ParameterCapabilityInterface
 	var preserved []*gobgp.CapGracefulRestartTuple
 	for _, f := range slices.Sorted(maps.Keys(t.nextHops)) {
@@ -57,17 +57,17 @@ func (t *sessionParams) openMessage(restarted bool) *gobgp.BGPMessage {
 	// The notification flag of RFC 8538 is off, because it would make the router keep the routes of a dead host too.
 	capabilities = append(capabilities, gobgp.NewCapGracefulRestart(restarted, false, uint16(RestartTime/time.Second), preserved),
 		gobgp.NewCapRouteRefresh(), gobgp.NewCapFourOctetASNumber(t.LocalASN))
-	return gobgp.NewBGPOpenMessage(twoByteASN(t.LocalASN), uint16(t.Hold/time.Second), t.ID.String(),
+	return gobgp.NewBGPOpenMessage(twoByteASN(t.LocalASN), uint16(t.Hold/time.Second), t.ID,
 		[]gobgp.OptionParameterInterface{gobgp.NewOptionParameterCapability(capabilities)})
 }
 
 // negotiate validates the router's OPEN and reduces the offer to what both sides support.
 func (t *sessionParams) negotiate(m *gobgp.BGPOpen) error {
-	if _, err := gobgp.ValidateOpenMsg(m, t.PeerASN, t.LocalASN, t.ID.AsSlice()); err != nil {
+	if _, err := gobgp.ValidateOpenMsg(m, t.PeerASN, t.LocalASN, t.ID); err != nil {
 		return err
 	}
 	t.Hold = min(t.Hold, time.Duration(m.HoldTime)*time.Second)
-	supported := map[gobgp.RouteFamily]bool{}
+	supported := map[gobgp.Family]bool{}
 	for _, o := range m.OptParams {
 		capabilities, ok := o.(*gobgp.OptionParameterCapability)
 		if !ok {
@@ -85,7 +85,7 @@ func (t *sessionParams) negotiate(m *gobgp.BGPOpen) error {
 	if len(supported) == 0 { // A router without multiprotocol extensions supports only IPv4.
 		supported[gobgp.RF_IPv4_UC] = true
 	}
-	maps.DeleteFunc(t.nextHops, func(f gobgp.RouteFamily, _ netip.Addr) bool { return !supported[f] })
+	maps.DeleteFunc(t.nextHops, func(f gobgp.Family, _ netip.Addr) bool { return !supported[f] })
 	return nil
 }
 
@@ -98,16 +98,24 @@ func (t *sessionParams) endOfRIB() (out []*gobgp.BGPMessage) {
 
 type attributes = []gobgp.PathAttributeInterface
 
-func (t *sessionParams) updateMessage(a netip.Addr, r Route) *gobgp.BGPMessage {
-	all := slices.Concat(attributes{gobgp.NewPathAttributeOrigin(gobgp.BGP_ORIGIN_ATTR_TYPE_IGP)}, t.pathAttributes(r), communityAttributes(r))
-	var nlri []*gobgp.IPAddrPrefix
-	if hop := t.nextHops[familyOf(a)].String(); a.Is4() {
-		all, nlri = append(all, gobgp.NewPathAttributeNextHop(hop)), prefix4(a)
-	} else {
-		all = append(all, gobgp.NewPathAttributeMpReachNLRI(hop, prefix6(a)))
+func (t *sessionParams) updateMessage(a netip.Addr, r Route) (*gobgp.BGPMessage, error) {
+	nlri, err := hostPrefix(a)
+	if err != nil {
+		return nil, err
 	}
+	var nextHop gobgp.PathAttributeInterface
+	if hop := t.nextHops[familyOf(a)]; a.Is4() {
+		nextHop, err = gobgp.NewPathAttributeNextHop(hop)
+	} else {
+		nextHop, err = gobgp.NewPathAttributeMpReachNLRI(gobgp.RF_IPv6_UC, nlri, hop)
+		nlri = nil // The attribute has the prefix.
+	}
+	if err != nil {
+		return nil, err
+	}
+	all := slices.Concat(attributes{gobgp.NewPathAttributeOrigin(gobgp.BGP_ORIGIN_ATTR_TYPE_IGP), nextHop}, t.pathAttributes(r), communityAttributes(r))
 	slices.SortFunc(all, func(a, b gobgp.PathAttributeInterface) int { return cmp.Compare(a.GetType(), b.GetType()) })
-	return gobgp.NewBGPUpdateMessage(nil, all, nlri)
+	return gobgp.NewBGPUpdateMessage(nil, all, nlri), nil
 }
 
 // pathAttributes returns the attributes for best-path selection. A standby route has a higher MED in iBGP. In eBGP it
@@ -153,19 +161,27 @@ func communityAttributes(r Route) (out attributes) {
 	return out
 }
 
-func withdrawalMessage(a netip.Addr) *gobgp.BGPMessage {
-	if a.Is4() {
-		return gobgp.NewBGPUpdateMessage(prefix4(a), nil, nil)
+func withdrawalMessage(a netip.Addr) (*gobgp.BGPMessage, error) {
+	nlri, err := hostPrefix(a)
+	if err != nil {
+		return nil, err
 	}
-	return gobgp.NewBGPUpdateMessage(nil, attributes{gobgp.NewPathAttributeMpUnreachNLRI(prefix6(a))}, nil)
+	if a.Is4() {
+		return gobgp.NewBGPUpdateMessage(nlri, nil, nil), nil
+	}
+	unreachable, err := gobgp.NewPathAttributeMpUnreachNLRI(gobgp.RF_IPv6_UC, nlri)
+	if err != nil {
+		return nil, err
+	}
+	return gobgp.NewBGPUpdateMessage(nil, attributes{unreachable}, nil), nil
 }
 
-func prefix4(a netip.Addr) []*gobgp.IPAddrPrefix {
-	return []*gobgp.IPAddrPrefix{gobgp.NewIPAddrPrefix(32, a.String())}
-}
-
-func prefix6(a netip.Addr) []gobgp.AddrPrefixInterface {
-	return []gobgp.AddrPrefixInterface{gobgp.NewIPv6AddrPrefix(128, a.String())}
+func hostPrefix(a netip.Addr) ([]gobgp.PathNLRI, error) {
+	prefix, err := gobgp.NewIPAddrPrefix(netip.PrefixFrom(a, a.BitLen()))
+	if err != nil {
+		return nil, err
+	}
+	return []gobgp.PathNLRI{{NLRI: prefix}}, nil
 }
 
 // readMessage reads the next message. An UPDATE is not parsed and is returned empty.

@@ -2,9 +2,9 @@ package bgp
 
 import (
 	"encoding/binary"
-	"net"
+	"net/netip"
 
-	gobgp "github.com/osrg/gobgp/v3/pkg/packet/bgp"
+	gobgp "github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
 // extendedParameters, as the type of the first optional parameter, announces lengths of two bytes (RFC 9072).
@@ -20,7 +20,7 @@ func parseOpen(b []byte) (gobgp.BGPBody, error) {
 	if len(b) < 10 {
 		return nil, malformedOpen()
 	}
-	m := &gobgp.BGPOpen{Version: b[0], MyAS: binary.BigEndian.Uint16(b[1:]), HoldTime: binary.BigEndian.Uint16(b[3:]), ID: net.IP(b[5:9])}
+	m := &gobgp.BGPOpen{Version: b[0], MyAS: binary.BigEndian.Uint16(b[1:]), HoldTime: binary.BigEndian.Uint16(b[3:]), ID: netip.AddrFrom4([4]byte(b[5:9]))}
 	length, parameters, width := int(b[9]), b[10:], 1
 	if length > 0 && len(parameters) >= 3 && parameters[0] == extendedParameters {
 		length, parameters, width = int(binary.BigEndian.Uint16(parameters[1:])), parameters[3:], 2
@@ -36,7 +36,7 @@ func parseOpen(b []byte) (gobgp.BGPBody, error) {
 				if len(v) != 4 {
 					return false
 				}
-				known = append(known, gobgp.NewCapMultiProtocol(gobgp.AfiSafiToRouteFamily(binary.BigEndian.Uint16(v), v[3])))
+				known = append(known, gobgp.NewCapMultiProtocol(gobgp.NewFamily(binary.BigEndian.Uint16(v), v[3])))
 			case gobgp.BGP_CAP_FOUR_OCTET_AS_NUMBER:
 				if len(v) != 4 {
 					return false

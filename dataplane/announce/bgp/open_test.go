@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	gobgp "github.com/osrg/gobgp/v3/pkg/packet/bgp"
+	gobgp "github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
 // openMessageWithParams is an OPEN of AS 64500 with the given optional parameters and their length.
