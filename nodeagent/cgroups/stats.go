@@ -201,8 +201,8 @@ func (g cgroupDir) readUint(file string) uint64 {
 func (g cgroupDir) readKeyValues(file string) map[string]uint64 {
 	out := map[string]uint64{}
 	for l := range strings.SplitSeq(g.readText(file), "\n") {
-		if i := strings.LastIndexByte(l, ' '); i > 0 {
-			out[l[:i]] = uintOrZero(l[i+1:])
+		if key, value, found := strings.CutLast(l, " "); found && key != "" {
+			out[key] = uintOrZero(value)
 		}
 	}
 	return out

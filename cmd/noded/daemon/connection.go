@@ -150,11 +150,11 @@ func cutPort(to string) (conn netpolicy.Conn, host string, err error) {
 
 // cutProtocol cuts /PROTOCOL off. A pod's name has a slash too, but before the port.
 func cutProtocol(to string) (rest, proto string, ok bool) {
-	i := strings.LastIndex(to, "/")
-	if port := strings.LastIndex(to, ":"); port < 0 || i < port {
+	rest, proto, ok = strings.CutLast(to, "/")
+	if !ok || !strings.Contains(rest, ":") || strings.Contains(proto, ":") {
 		return to, "", false
 	}
-	return to[:i], to[i+1:], true
+	return rest, proto, true
 }
 
 // resolveEndpoint returns the IPs for s, which is an IP address or the name of a local pod.
