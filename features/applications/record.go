@@ -158,7 +158,8 @@ func compress(text []byte) ([]byte, error) {
 		return nil, fmt.Errorf("the manifests are larger than %d MiB", maxManifestSize>>20)
 	}
 	var b bytes.Buffer
-	z := gzip.NewWriter(&b)
+	// At the default level, base64 text can come out a tenth larger, and an application that is installed would no longer fit.
+	z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // It fails only for an invalid level.
 	_, err := z.Write(text)
 	if err := errors.Join(err, z.Close()); err != nil {
 		return nil, err

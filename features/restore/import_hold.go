@@ -173,7 +173,7 @@ func (c *Cluster) ensureHoldPolicy(ctx context.Context) error {
 // writeRecord creates or replaces an object's record. Deleting the Namespace deletes its records.
 func (c *Cluster) writeRecord(ctx context.Context, namespace *object, kind recordType, o *object) error {
 	var compressed bytes.Buffer
-	w := gzip.NewWriter(&compressed)
+	w, _ := gzip.NewWriterLevel(&compressed, gzip.BestCompression) // The level is valid, and a large object must fit in a Secret.
 	if err := errors.Join(json.NewEncoder(w).Encode(o), w.Close()); err != nil {
 		return err
 	}
