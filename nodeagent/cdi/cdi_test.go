@@ -141,7 +141,7 @@ func TestApply_RejectsUnusableDevices(t *testing.T) {
 		`permissions "none"`:           file("deviceNodes: [{path: /dev/null, permissions: none}]"),
 		"empty entry":                  file("deviceNodes: [null]"),
 		"invalid environment variable": file("env: [A]"),
-		`unknown field "future"`:       file("future: 1"),
+		"field future not found":       file("future: 1"),
 		"9.0.0":                        {"run/a.yaml": strings.Replace(specWith("env: [A=1]"), "1.1.0", "9.0.0", 1)},
 		"remove one":                   {"run/a.yaml": specWith("env: [A=1]"), "run/b.yaml": specWith("env: [A=2]")},
 		"the driver's log":             nil,

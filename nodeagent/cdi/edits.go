@@ -73,6 +73,8 @@ func criDevice(n *specs.DeviceNode) (*runtimeapi.Device, error) {
 	}
 	kind := map[uint32]string{unix.S_IFCHR: "c", unix.S_IFBLK: "b"}[st.Mode&unix.S_IFMT]
 	switch {
+	case n.Permissions == cdiapi.NoPermissions:
+		return nil, unsupportedError("the permissions %q for %s", n.Permissions, n.Path)
 	case kind == "":
 		return nil, unsupportedError("%s as a device node, which is neither a character nor a block device", d.HostPath)
 	case n.Type != "" && strings.Replace(n.Type, "u", "c", 1) != kind,
