@@ -78,20 +78,16 @@ func openIPMIWithSuite(ctx context.Context, login machine.Login, password string
 	return s, nil
 }
 
-// handshake replaces the library's Connect, which accepts whichever algorithms the BMC answers with, including none.
+// handshake replaces the library's Connect, whose error does not tell a wrong cipher suite from a refused login.
 func (s *ipmiSession) handshake(ctx context.Context, login machine.Login, suite cipherSuite) (err error) {
 	defer func() { // The library parses these unauthenticated packets, which must not be able to crash a peer.
 		if v := recover(); v != nil {
 			err = unreachableError(s.address, fmt.Errorf("malformed packet: %v", v))
 		}
 	}()
-	opened, err := s.client.OpenSession(ctx)
+	_, err = s.client.OpenSession(ctx) // It refuses an answer with other algorithms, such as none.
 	if isNetworkError(ctx, err) {
 		return unreachableError(s.address, err)
-	}
-	auth, integrity, encryption, _ := types.GetCipherSuiteAlgorithms(suite.id)
-	if err == nil && (types.AuthAlg(opened.AuthAlg) != auth || types.IntegrityAlg(opened.IntegrityAlg) != integrity || types.CryptAlg(opened.CryptAlg) != encryption) {
-		err = errors.New("it chose other algorithms")
 	}
 	if err != nil {
 		return fmt.Errorf("the BMC at %s opens no session with cipher suite %d (%w): enable suite 17 or 3 on it", s.address, suite.id, err)

@@ -79,7 +79,7 @@ func TestIPMI_BMCAnswersWithCipherSuiteZero(t *testing.T) {
 		}
 	})
 	_, err := bmc.OpenIPMI(t.Context(), spec, bmcsim.Password)
-	wantError(t, err, "other algorithms")
+	wantError(t, err, "algorithm mismatch")
 }
 
 func TestIPMI_NoFreeSessionIsNoLoginFailure(t *testing.T) {
