@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -42,6 +43,7 @@ type rolloutMember struct {
 	// restarting lasts from the decision to restart until the next start.
 	restarting bool
 	problem    error
+	problemMu  sync.Mutex // for a test that changes problem while AwaitRestart runs
 	// releasedTurn, if it is set, makes the peer act like release 0.2.0.
 	releasedTurn func(c *rolloutCluster, self, other *rolloutMember, want int) (waits bool)
 }
@@ -133,9 +135,13 @@ func (c *rolloutCluster) observe(p *rolloutMember) (Observation, error) {
 	c.afterObserve()
 	return Observation{
 		Outdated: p.value != want, Step: p.rollout.PeerID, Guards: []records.Version{version},
-		Report:         func(restarting bool, problem string) any { return testReport{p.value, restarting, problem} },
-		Progress:       func(id string) Progress { return ProgressOf(reports[id].Value != want, reports[id].Restarting) },
-		CheckNextStart: func() error { return p.problem },
+		Report:   func(restarting bool, problem string) any { return testReport{p.value, restarting, problem} },
+		Progress: func(id string) Progress { return ProgressOf(reports[id].Value != want, reports[id].Restarting) },
+		CheckNextStart: func() error {
+			p.problemMu.Lock()
+			defer p.problemMu.Unlock()
+			return p.problem
+		},
 	}, nil
 }
 
@@ -276,7 +282,9 @@ func TestAwaitRestart_ReportsAProblemAndRestartsWhenItIsSolved(t *testing.T) {
 		if got := c.report(p); got != (testReport{Problem: "invalid"}) || former.Revision != 0 {
 			t.Errorf("got the report %+v and the former peer's %+v, want only a report of the problem", got, former)
 		}
+		p.problemMu.Lock()
 		p.problem = nil
+		p.problemMu.Unlock()
 		if !<-restarts || c.report(p) != (testReport{Restarting: true}) {
 			t.Errorf("got the report %+v, want a restart", c.report(p))
 		}

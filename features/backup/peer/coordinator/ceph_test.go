@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -73,6 +74,8 @@ func TestGroupOf_OnlyHooksConnectDriversAndNodes(t *testing.T) {
 // cephSite records the jobs of a run that may have only one at a time.
 type cephSite struct {
 	*fixture
+	// inMu guards in against a job that moves a pod while the run looks for the next group.
+	inMu sync.Mutex
 	in   inventory
 	jobs []string
 	// onJob returns the error of a job. Without an error, the node reports a failure for each volume.
@@ -91,7 +94,11 @@ func newCephSite(t *testing.T, names ...string) *cephSite {
 	return s
 }
 
-func (s *cephSite) nodesAndPods() (inventory, error) { return s.in, nil }
+func (s *cephSite) nodesAndPods() (inventory, error) {
+	s.inMu.Lock()
+	defer s.inMu.Unlock()
+	return s.in, nil
+}
 
 func (s *cephSite) RunJob(_ context.Context, node string, job sitebackup.Job, _ func(sitebackup.Progress)) ([]sitebackup.VolumeResult, error) {
 	s.jobs = append(s.jobs, fmt.Sprintf("%s:%d%v", node, len(job.Backup.Volumes), job.Backup.PodUIDs))
@@ -101,6 +108,8 @@ func (s *cephSite) RunJob(_ context.Context, node string, job sitebackup.Job, _ 
 func (s *cephSite) runPodOn(node string, claims ...string) {
 	pod := newPod("p", claims...)
 	pod.Spec.NodeName, pod.Status.Phase = node, corev1.PodRunning
+	s.inMu.Lock()
+	defer s.inMu.Unlock()
 	s.in.pods = []*podtable.Row{podtable.FromPod(pod)}
 }
 
