@@ -51,9 +51,10 @@ func serveRequest() (result, error) {
 		return result{}, err
 	}
 	defer work.Close()
+	socket := socketPath(work) // A dial can still be under way when the directory is closed.
 	parent := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socketPath(work))
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
 		},
 		DisableCompression: true, MaxIdleConnsPerHost: 16,
 	}
