@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -166,18 +168,41 @@ func TestSaveIsWhole(t *testing.T) {
 
 // place is a destination in memory that can fail.
 type place struct {
+	mu   sync.Mutex
 	have map[string]bool
 	err  error
 }
 
+func (p *place) count() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.have)
+}
+
+func (p *place) fail(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.err = err
+}
+
+func (p *place) failure() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.err
+}
+
 func (p *place) Name() string { return "s3" }
 func (p *place) Put(_ context.Context, path string, _ func()) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if p.err == nil {
 		p.have[filepath.Base(path)] = true
 	}
 	return p.err
 }
 func (p *place) List(context.Context) (out []snapshotapi.File, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for n := range p.have {
 		if f, ok := ParseName(n); ok {
 			out = append(out, f)
@@ -187,13 +212,18 @@ func (p *place) List(context.Context) (out []snapshotapi.File, err error) {
 }
 func (p *place) Get(_ context.Context, name string, w io.Writer) error {
 	_, err := io.WriteString(w, name)
-	return errors.Join(err, p.err)
+	return errors.Join(err, p.failure())
 }
 func (p *place) Look(_ context.Context, name string, f func(io.ReaderAt, int64) error) error {
-	return errors.Join(p.err, f(strings.NewReader(name), int64(len(name))))
+	return errors.Join(p.failure(), f(strings.NewReader(name), int64(len(name))))
 }
-func (p *place) Sweep(context.Context, string, time.Time) error { return p.err }
-func (p *place) Delete(_ context.Context, name string) error    { delete(p.have, name); return p.err }
+func (p *place) Sweep(context.Context, string, time.Time) error { return p.failure() }
+func (p *place) Delete(_ context.Context, name string) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.have, name)
+	return p.err
+}
 
 // The schedule takes one an interval, keeps the newest at every place, copies them where
 // it leads, tries again soon after a failure, and says when the newest is too old.
@@ -202,10 +232,10 @@ func TestSchedule(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "snapshots")
 		reg := prometheus.NewRegistry()
 		far := &place{have: map[string]bool{}}
-		ready, leads := false, false
+		var ready, leads atomic.Bool
 		s, err := New(Config{
 			Log: slog.New(slog.DiscardHandler), Dir: dir, Interval: time.Hour, Keep: 3, Store: sample(t, 1), Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} },
-			Ready: func() bool { return ready }, Uploads: func() bool { return leads }, Destinations: []Destination{far}, Registerer: reg,
+			Ready: ready.Load, Uploads: leads.Load, Destinations: []Destination{far}, Registerer: reg,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -219,15 +249,15 @@ func TestSchedule(t *testing.T) {
 		if count() != 0 {
 			t.Error("taken before the state has caught up")
 		}
-		ready = true
+		ready.Store(true)
 		pass(time.Minute)
-		if count() != 1 || len(far.have) != 0 {
-			t.Errorf("%d here, %d there", count(), len(far.have))
+		if count() != 1 || far.count() != 0 {
+			t.Errorf("%d here, %d there", count(), far.count())
 		}
-		leads = true
+		leads.Store(true)
 		pass(5*time.Hour + time.Minute)
-		if count() != 3 || len(far.have) != 3 {
-			t.Errorf("%d here, %d there", count(), len(far.have))
+		if count() != 3 || far.count() != 3 {
+			t.Errorf("%d here, %d there", count(), far.count())
 		}
 		for _, p := range s.Status() {
 			if p.Problem() != nil || p.Newest.IsZero() || p.Late {
@@ -239,7 +269,7 @@ func TestSchedule(t *testing.T) {
 			t.Fatal(err)
 		}
 		touch(t, filepath.Dir(dir), "snapshots")
-		far.err = errors.New("far away")
+		far.fail(errors.New("far away"))
 		pass(3 * time.Hour)
 		st := s.Status()
 		if st[0].Problem() == nil || !st[0].Late {
@@ -329,7 +359,7 @@ func TestFetch(t *testing.T) {
 	if err := os.Remove(filepath.Join(tmp, tmpPrefix+"runs")); err != nil {
 		t.Fatal(err)
 	}
-	far.err = errors.New("far away")
+	far.fail(errors.New("far away"))
 	for ref, want := range map[string]string{"s3:" + name: "far away", "none:" + name: "not a configured destination", "nothing.db": "controld snapshot list"} {
 		if _, _, err := Fetch(context.Background(), ref, dir, tmp, all); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", ref, err)
@@ -344,18 +374,20 @@ func TestFetch(t *testing.T) {
 type keeping struct {
 	place
 	dir    string
-	damage bool
+	damage atomic.Bool
 }
 
 func (k *keeping) Put(_ context.Context, path string, _ func()) error {
 	b, err := os.ReadFile(path)
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	k.have[filepath.Base(path)] = true
 	return errors.Join(err, os.WriteFile(filepath.Join(k.dir, filepath.Base(path)), b, 0o600))
 }
 
 func (k *keeping) Get(_ context.Context, name string, w io.Writer) error {
 	b, err := os.ReadFile(filepath.Join(k.dir, name))
-	if k.damage {
+	if k.damage.Load() {
 		b[len(b)/2] ^= 1
 	}
 	_, werr := w.Write(b)

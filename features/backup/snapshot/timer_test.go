@@ -3,6 +3,7 @@ package snapshot
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,9 +17,20 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// withSkewedSchedule calls f while an hourly schedule runs that keeps 2 snapshots. The host's clock is offset by *skew.
+// clockSkew is the offset of a host's clock, which a test changes while a schedule runs.
+type clockSkew struct{ atomic.Int64 }
+
+func newClockSkew(d time.Duration) *clockSkew {
+	s := &clockSkew{}
+	s.set(d)
+	return s
+}
+
+func (s *clockSkew) set(d time.Duration) { s.Store(int64(d)) }
+
+// withSkewedSchedule calls f while an hourly schedule runs that keeps 2 snapshots. The host's clock is offset by skew.
 // It must be called in a synctest bubble.
-func withSkewedSchedule(t *testing.T, dir string, state *store.Store, skew *time.Duration, f func(s *Schedule)) {
+func withSkewedSchedule(t *testing.T, dir string, state *store.Store, skew *clockSkew, f func(s *Schedule)) {
 	t.Helper()
 	s, err := New(Config{
 		Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: time.Hour, Keep: 2, Store: state,
@@ -29,7 +41,7 @@ func withSkewedSchedule(t *testing.T, dir string, state *store.Store, skew *time
 			}
 			return etcddb.Origin{Cluster: 0xa1}
 		}, Ready: func() bool { return true }, Uploads: func() bool { return false },
-		Clock: func() time.Time { return time.Now().Add(*skew) },
+		Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -58,11 +70,11 @@ func countSnapshots(t *testing.T, dir string, seen map[string]bool) int {
 // warns about the future-dated snapshots until they are pruned.
 func TestSchedule_ContinuesAfterFastClockIsCorrected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, state, skew, seen := t.TempDir(), sample(t, 1), year, map[string]bool{}
-		withSkewedSchedule(t, dir, state, &skew, func(*Schedule) { time.Sleep(2*time.Hour + time.Minute); synctest.Wait() })
-		skew = 0
+		dir, state, skew, seen := t.TempDir(), sample(t, 1), newClockSkew(year), map[string]bool{}
+		withSkewedSchedule(t, dir, state, skew, func(*Schedule) { time.Sleep(2*time.Hour + time.Minute); synctest.Wait() })
+		skew.set(0)
 		before := countSnapshots(t, dir, seen)
-		withSkewedSchedule(t, dir, state, &skew, func(s *Schedule) {
+		withSkewedSchedule(t, dir, state, skew, func(s *Schedule) {
 			for hour := range 4 {
 				time.Sleep(time.Minute)
 				synctest.Wait()
@@ -87,8 +99,8 @@ func TestSchedule_ContinuesAfterFastClockIsCorrected(t *testing.T) {
 func TestSchedule_IgnoresClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{year, -year, 3 * time.Hour, -3 * time.Hour, -time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			dir, state, skew, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
-			withSkewedSchedule(t, dir, state, &skew, func(s *Schedule) {
+			dir, state, skew, seen := t.TempDir(), sample(t, 1), newClockSkew(0), map[string]bool{}
+			withSkewedSchedule(t, dir, state, skew, func(s *Schedule) {
 				for hour := range 6 {
 					time.Sleep(10 * time.Minute)
 					synctest.Wait()
@@ -96,7 +108,7 @@ func TestSchedule_IgnoresClockJumps(t *testing.T) {
 						t.Errorf("jump by %s, hour %d: got %d snapshots, want %d", jump, hour, got, hour+1)
 					}
 					if hour == 2 {
-						skew = jump
+						skew.set(jump)
 					}
 					if p := s.Status()[0]; p.Late || p.Error != "" || (p.Problem() != nil) != !p.Ahead.IsZero() {
 						t.Errorf("jump by %s, hour %d: %v", jump, hour, p.Problem())
@@ -113,12 +125,12 @@ func TestSchedule_IgnoresClockJumps(t *testing.T) {
 // another one before the interval ends.
 func TestSchedule_BootWithPastDateTakesOneSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, state, skew, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
-		withSkewedSchedule(t, dir, state, &skew, func(*Schedule) {})
-		skew = -6 * year
-		withSkewedSchedule(t, dir, state, &skew, func(s *Schedule) {
+		dir, state, skew, seen := t.TempDir(), sample(t, 1), newClockSkew(0), map[string]bool{}
+		withSkewedSchedule(t, dir, state, skew, func(*Schedule) {})
+		skew.set(-6 * year)
+		withSkewedSchedule(t, dir, state, skew, func(s *Schedule) {
 			time.Sleep(time.Minute)
-			skew = 0
+			skew.set(0)
 			time.Sleep(50 * time.Minute)
 			synctest.Wait()
 			if got := countSnapshots(t, dir, seen); got != 2 {

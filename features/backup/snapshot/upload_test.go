@@ -190,12 +190,12 @@ func TestUpload_CanceledOnLeaderChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &failingDestination{place: place{have: map[string]bool{}}, hang: true}
 		s, f := scheduleWithSnapshot(t, h, 1)
-		leads := true
-		s.cfg.Uploads = func() bool { return leads }
+		var isDeposed atomic.Bool
+		s.cfg.Uploads = func() bool { return !isDeposed.Load() }
 		done := make(chan error)
 		go func() { done <- s.upload(t.Context(), h, f) }()
 		synctest.Wait()
-		leads = false
+		isDeposed.Store(true)
 		began := time.Now()
 		if err := <-done; !errors.Is(err, errNotLeader) || time.Since(began) > time.Minute {
 			t.Errorf("got %v after %s, want errNotLeader within a minute", err, time.Since(began))

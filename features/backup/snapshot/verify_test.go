@@ -141,7 +141,7 @@ func TestSchedule_WeeklyVerification(t *testing.T) {
 				t.Errorf("%s: got %+v, %v; want a successful check of 10 keys", p.Place, p.Check, p.Problem())
 			}
 		}
-		remote.damage = true
+		remote.damage.Store(true)
 		if p := after(6 * 24 * time.Hour)[1]; p.Problem() != nil {
 			t.Errorf("got %v before the next check was due, want no problem", p.Problem())
 		}
@@ -149,7 +149,7 @@ func TestSchedule_WeeklyVerification(t *testing.T) {
 		if st[0].Problem() != nil || st[1].Problem() == nil || !strings.Contains(st[1].Problem().Error(), "read back") || testutil.ToFloat64(s.metrics.good.WithLabelValues("s3")) != 0 {
 			t.Errorf("got problems %v and %v, want one only for the damaged remote copy", st[0].Problem(), st[1].Problem())
 		}
-		remote.damage = false
+		remote.damage.Store(false)
 		if p := after(2 * time.Hour)[1]; p.Problem() != nil {
 			t.Errorf("got %v after a good snapshot, want no problem", p.Problem())
 		}
