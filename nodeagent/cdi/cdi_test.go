@@ -122,6 +122,13 @@ devices:
 	}
 }
 
+func TestApply_AcceptsFieldNamesInAnyCase(t *testing.T) {
+	dirs := writeSpecDirs(t, map[string]string{"run/a.yaml": specWith("mounts: [{hostpath: /tmp, containerpath: /m}]")})
+	if _, err := Apply(t.Context(), debian12Containerd, dirs, parts.ContainerEdits{CDI: []string{"v.com/c=d"}}); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestApply_RejectsUnusableDevices(t *testing.T) {
 	file := func(edits string) map[string]string { return map[string]string{"run/a.yaml": specWith(edits)} }
 	for want, files := range map[string]map[string]string{
@@ -141,7 +148,7 @@ func TestApply_RejectsUnusableDevices(t *testing.T) {
 		`permissions "none"`:           file("deviceNodes: [{path: /dev/null, permissions: none}]"),
 		"empty entry":                  file("deviceNodes: [null]"),
 		"invalid environment variable": file("env: [A]"),
-		"field future not found":       file("future: 1"),
+		`unknown field "future"`:       file("future: 1"),
 		"9.0.0":                        {"run/a.yaml": strings.Replace(specWith("env: [A=1]"), "1.1.0", "9.0.0", 1)},
 		"remove one":                   {"run/a.yaml": specWith("env: [A=1]"), "run/b.yaml": specWith("env: [A=2]")},
 		"the driver's log":             nil,

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	cdiapi "tags.cncf.io/container-device-interface/pkg/cdi"
 	specs "tags.cncf.io/container-device-interface/specs-go"
 
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 // device is the definition of one CDI device.
@@ -24,7 +24,7 @@ type device struct {
 
 // specSet holds the CDI devices of a host.
 //
-// It uses the library's parser and validators directly, because Cache and ReadSpec (v1.1.0) panic on a null list entry
+// It uses the library's validators directly, because Cache and ReadSpec (v1.1.0) panic on a null list entry
 // and on a valid one-letter vendor or class name.
 type specSet struct {
 	dirs       []string
@@ -59,9 +59,10 @@ func (s specSet) loadFile(path string) error {
 	if err != nil {
 		return err
 	}
-	spec, err := cdiapi.ParseSpec(content)
-	if err != nil {
-		return err
+	// Unlike the library's parser, this accepts a field name in any case, as the one in older runtimes does.
+	var spec *specs.Spec
+	if err := yamlfile.UnmarshalStrict(content, &spec); err != nil {
+		return fmt.Errorf("parse the spec: %w", err)
 	}
 	if spec == nil {
 		return errors.New("the spec is empty")
