@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -87,5 +88,20 @@ func TestFetch_AsksForABackfillAfterAFailedWrite(t *testing.T) {
 	}
 	if first, second := store.TakeFailure(), store.TakeFailure(); !first || second {
 		t.Errorf("got the failures %t and %t, want only the first", first, second)
+	}
+}
+
+func TestFetch_AsksForABackfillAfterAFailedReadOfAnUnsavedObject(t *testing.T) {
+	n, p := runningPodWithCheckpoints(t)
+	store, unreachable := n.offline.checkpoints, errors.New("unreachable")
+	for i, step := range []struct {
+		kind string
+		err  error
+		want bool
+	}{{"configmap", unreachable, true}, {"configmap", nil, false}, {"configmap", unreachable, false}, {checkpoint.SecretKind, unreachable, false}} {
+		_, err := checkpoint.Fetch(store, p, recall.ObjectKey{Kind: step.kind, Name: "x"}, func() (string, error) { return "value", step.err })
+		if got := store.TakeFailure(); got != step.want || !errors.Is(err, step.err) {
+			t.Errorf("step %d: got the error %v and a backfill: %t, want %v and %t", i, err, got, step.err, step.want)
+		}
 	}
 }

@@ -60,7 +60,7 @@ type Store struct {
 	hasFailed atomic.Bool
 }
 
-// TakeFailure reports whether Fetch has failed to save an object since the last call.
+// TakeFailure reports whether Fetch has left an object without a checkpoint since the last call.
 func (s *Store) TakeFailure() bool { return s.hasFailed.Swap(false) }
 
 func (s *Store) checkpointForPod(uid types.UID) recall.Checkpoint {
@@ -128,13 +128,18 @@ func Fetch[T any](s *Store, pod *v1.Pod, key recall.ObjectKey, get func() (T, er
 		return v, fmt.Errorf("the control plane is unreachable, and the node has no checkpoint of %s: see rememberPods in noded.yaml", strings.TrimSpace(key.Kind+" "+key.Name))
 	}
 	v, err = get()
+	isAllowed := key.Kind != SecretKind || s.Policy == All
 	var saveErr error
 	switch {
 	case s.Policy == StaticOnly:
 	case apierrors.IsNotFound(err):
 		saveErr = errors.Join(saved.Drop(key), saved.Save(absent, true))
 	case err != nil:
-	case key.Kind == SecretKind && s.Policy != All:
+		// This may have been the retry of a failed write, so the object must stay due.
+		if isAllowed && !saved.Get(key, new(T)) && !saved.Get(absent, new(bool)) {
+			s.hasFailed.Store(true)
+		}
+	case !isAllowed:
 		saveErr = saved.Drop(absent)
 	default:
 		saveErr = errors.Join(saved.Drop(absent), saved.Save(key, v))
