@@ -74,7 +74,7 @@ func TestGroupOf_OnlyHooksConnectDriversAndNodes(t *testing.T) {
 // cephSite records the jobs of a run that may have only one at a time.
 type cephSite struct {
 	*fixture
-	// inMu guards in against a job that moves a pod while the run looks for the next group.
+	// A job can move a pod while the run looks for the next group, so inMu protects the inventory.
 	inMu sync.Mutex
 	in   inventory
 	jobs []string
