@@ -25,6 +25,7 @@ const (
 	VolumeRestore Kind = "volume-restore"
 	Poweroff      Kind = "poweroff"
 	StorageChange Kind = "storage-change"
+	Reconfigure   Kind = "reconfigure"
 )
 
 // Rule says how one kind of operation depends on the others. Each feature decides what a second request of its own kind means.
@@ -49,16 +50,16 @@ type Rule struct {
 var Table = []Rule{
 	{
 		Kind: Upgrade, Title: "an upgrade", Details: "controld upgrade status",
-		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower, MinorUpgrade, StorageChange},
+		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower, MinorUpgrade, StorageChange, Reconfigure},
 		WaitsFor:      []Kind{Poweroff}, IgnoresUnreadable: true,
 	},
 	{
 		Kind: Hardening, Title: "a change of the security settings", Details: "controld status",
-		RefusedDuring: []Kind{NetworkChange, Readdress, PeerPower, Poweroff, MinorUpgrade}, RefusedUntilDone: []Kind{Upgrade},
+		RefusedDuring: []Kind{NetworkChange, Readdress, PeerPower, Poweroff, MinorUpgrade, Reconfigure}, RefusedUntilDone: []Kind{Upgrade},
 	},
 	{
 		Kind: NetworkChange, Title: "a network change", Details: "controld networks",
-		RefusedDuring: []Kind{Hardening, Readdress, PeerPower, Poweroff, MinorUpgrade}, RefusedUntilDone: []Kind{Upgrade},
+		RefusedDuring: []Kind{Hardening, Readdress, PeerPower, Poweroff, MinorUpgrade, Reconfigure}, RefusedUntilDone: []Kind{Upgrade},
 	},
 	{
 		Kind: Readdress, Title: "an address change", Details: "controld readdress",
@@ -67,11 +68,15 @@ var Table = []Rule{
 	},
 	{
 		Kind: PeerPower, Title: "a power-off or power cycle of a peer or Ceph host", Details: "controld status",
-		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, Readdress, MinorUpgrade, StorageChange},
+		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, Readdress, MinorUpgrade, StorageChange, Reconfigure},
 	},
 	{
 		Kind: MinorUpgrade, Title: "a change of the Kubernetes version", Details: "controld status",
-		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower, Poweroff}, RefusedUntilDone: []Kind{Upgrade},
+		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower, Poweroff, Reconfigure}, RefusedUntilDone: []Kind{Upgrade},
+	},
+	{
+		Kind: Reconfigure, Title: "a restart of the peers for new settings", Details: "controld status",
+		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, Readdress, PeerPower, Poweroff, MinorUpgrade},
 	},
 	{Kind: EnableFencing, Title: "the activation of fencing", Details: "controld fencing status", RefusedUntilDone: []Kind{Upgrade}},
 	{Kind: ScaleDown, Title: "a scale-down by the autoscaler", Details: "controld status", WaitsFor: []Kind{Upgrade, Poweroff}},

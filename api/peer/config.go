@@ -21,7 +21,6 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/api/pool"
-	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
@@ -55,79 +54,20 @@ type Config struct {
 	StateDir string `json:"stateDir,omitempty"`
 	// AuditLog is the file of the audit log; "none" switches it off.
 	AuditLog string `json:"auditLog,omitempty"`
-	// AuditPolicy is a file with an audit.k8s.io/v1 Policy, in place of the built-in
-	// one, and AuditWebhook a kubeconfig of a server that gets the events too.
-	AuditPolicy  string `json:"auditPolicy,omitempty"`
-	AuditWebhook string `json:"auditWebhook,omitempty"`
-	// FeatureGates switches Kubernetes' features, by name, for the whole process.
-	FeatureGates map[string]bool `json:"featureGates,omitempty"`
-	// RuntimeConfig switches versions of the API: GROUP/VERSION or api/all, api/ga,
-	// api/beta, api/alpha.
-	RuntimeConfig map[string]bool `json:"runtimeConfig,omitempty"`
 	// EncryptionConfig is a file with an EncryptionConfiguration, which nobody but
 	// its owner, the user controld, has access to.
 	EncryptionConfig string `json:"encryptionConfig,omitempty"`
-	// AuthenticationConfig is a file with an AuthenticationConfiguration,
-	// AuthenticationWebhook a kubeconfig of a server that answers TokenReviews.
-	AuthenticationConfig  string `json:"authenticationConfig,omitempty"`
-	AuthenticationWebhook string `json:"authenticationWebhook,omitempty"`
-	// AuthorizationConfig is a file with an AuthorizationConfiguration, in place of
-	// the authorizers Node and RBAC, which it has to name.
-	AuthorizationConfig string `json:"authorizationConfig,omitempty"`
-	// EnableAdmissionPlugins and DisableAdmissionPlugins are names beside those that
-	// are on by default; AdmissionConfig is a file with an AdmissionConfiguration.
-	EnableAdmissionPlugins  []string `json:"enableAdmissionPlugins,omitempty"`
-	DisableAdmissionPlugins []string `json:"disableAdmissionPlugins,omitempty"`
-	AdmissionConfig         string   `json:"admissionConfig,omitempty"`
-	// MaxRequestsInFlight and MaxMutatingRequestsInFlight add up to how many requests
-	// this peer serves at once; priority and fairness divides them.
-	MaxRequestsInFlight         int `json:"maxRequestsInFlight,omitempty"`
-	MaxMutatingRequestsInFlight int `json:"maxMutatingRequestsInFlight,omitempty"`
-	// ElectionTimeout is how long a failed leader may be silent before it is replaced. A busy leader gets more time.
-	ElectionTimeout Duration `json:"electionTimeout,omitempty"`
-	// NodeMonitorGracePeriod is how long a node may be silent before it counts as
-	// unreachable.
-	NodeMonitorGracePeriod Duration `json:"nodeMonitorGracePeriod,omitempty"`
-	// PodEvictionWait is how long the pods of an unreachable or not ready node stay
-	// bound to it when they say nothing else by a toleration.
-	PodEvictionWait Duration `json:"podEvictionWait,omitempty"`
+	// SnapshotDirectory holds this peer's snapshots.
+	SnapshotDirectory string `json:"snapshotDirectory,omitempty"`
+	// SupplyLimit is how much this peer keeps of packages and images at most.
+	SupplyLimit Size `json:"supplyLimit,omitempty"`
+	// LogLevel is debug, info, warn or error.
+	LogLevel string `json:"logLevel,omitempty"`
 	// LoadBalancerAddresses are ranges for Services of type LoadBalancer: the AddressPool
 	// "default".
 	LoadBalancerAddresses []string `json:"loadBalancerAddresses,omitempty"`
-	// Workers sets how many workers a controller has, by its name.
-	Workers map[string]int `json:"workers,omitempty"`
-	// ControllerQPS is how many requests a second each controller makes at most, and
-	// ControllerBurst how many at once; 0 for no limit but the API server's own.
-	ControllerQPS   float32 `json:"controllerQPS,omitempty"`
-	ControllerBurst int     `json:"controllerBurst,omitempty"`
-	// SchedulerConfig is the path of a KubeSchedulerConfiguration; empty: the
-	// defaults.
-	SchedulerConfig string `json:"schedulerConfig,omitempty"`
-	// SnapshotInterval is how often a snapshot of the store is taken; 0 for never.
-	// SnapshotKeep of them are kept in SnapshotDirectory, and as many at each place
-	// on another machine.
-	SnapshotInterval  Duration              `json:"snapshotInterval,omitempty"`
-	SnapshotKeep      int                   `json:"snapshotKeep,omitempty"`
-	SnapshotDirectory string                `json:"snapshotDirectory,omitempty"`
-	SnapshotS3        snapshotapi.S3Config  `json:"snapshotS3,omitzero"`
-	SnapshotSSH       snapshotapi.SSHConfig `json:"snapshotSSH,omitzero"`
-	// At most one of BackupS3, BackupSSH and BackupDirectory is the destination of backup sets.
-	BackupS3        snapshotapi.S3Config  `json:"backupS3,omitzero"`
-	BackupSSH       snapshotapi.SSHConfig `json:"backupSSH,omitzero"`
-	BackupDirectory BackupDirectory       `json:"backupDirectory,omitzero"`
-	// Backups start at BackupTime, in UTC, and at multiples of BackupInterval from it. An interval of 0 means never.
-	BackupInterval       Duration `json:"backupInterval,omitempty"`
-	BackupTime           string   `json:"backupTime,omitempty"`
-	BackupKeep           int      `json:"backupKeep,omitempty"`
-	BackupVerifyInterval Duration `json:"backupVerifyInterval,omitempty"`
-	BackupFreezeTimeout  Duration `json:"backupFreezeTimeout,omitempty"`
-	BackupMiBPerSecond   int      `json:"backupMiBPerSecond,omitempty"`
-	// SupplyLimit is how much this peer keeps of packages and images at most, and SupplyKeep for how long what is of no use
-	// stays; 0 for ever.
-	SupplyLimit Size     `json:"supplyLimit,omitempty"`
-	SupplyKeep  Duration `json:"supplyKeep,omitempty"`
-	// LogLevel is debug, info, warn or error.
-	LogLevel string `json:"logLevel,omitempty"`
+
+	SiteConfig
 }
 
 // Duration is a time.Duration written as Go writes it: 40s, 5m.
@@ -183,12 +123,39 @@ func Default() Config {
 
 // LoadConfig reads a configuration file over the defaults. A missing file is an
 // empty one. Unknown keys and values out of range are errors that name the key.
+// It knows nothing of the site's values, which siteconfig.Load adds.
 func LoadConfig(path string) (Config, error) {
-	c := Default()
+	c, _, err := LoadConfigKeys(path)
+	return c, err
+}
+
+// LoadConfigKeys is like LoadConfig, and also returns the top-level keys that have a value in the file, in lower case.
+func LoadConfigKeys(path string) (c Config, keys []string, err error) {
 	b, err := inputlimit.File.ReadYAMLFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return c, fmt.Errorf("read configuration: %w", err)
+		return Default(), nil, fmt.Errorf("read configuration: %w", err)
 	}
+	if c, err = parseConfig(path, b); err != nil {
+		return c, nil, err
+	}
+	document, err := yamlfile.ToJSON(b)
+	if err != nil {
+		return c, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	var values map[string]*json.RawMessage
+	if err := json.Unmarshal(document, &values); err != nil {
+		return c, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	for key, value := range values {
+		if value != nil {
+			keys = append(keys, strings.ToLower(key))
+		}
+	}
+	return c, keys, nil
+}
+
+func parseConfig(path string, b []byte) (Config, error) {
+	c := Default()
 	if err := yamlfile.UnmarshalStrict(b, &c); err != nil {
 		return c, fmt.Errorf("%s: %w", path, yamlfile.WithWhitespaceHint(explainDecodeError(b, err), b))
 	}

@@ -62,9 +62,10 @@ func TestPackagedFileHasEveryDefault(t *testing.T) {
 		keys = append(keys, m[1])
 	}
 	var fields []string
-	for i := range reflect.TypeFor[Config]().NumField() {
-		key, _, _ := strings.Cut(reflect.TypeFor[Config]().Field(i).Tag.Get("json"), ",")
-		fields = append(fields, key)
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[Config]()) {
+		if key, _, _ := strings.Cut(field.Tag.Get("json"), ","); !field.Anonymous {
+			fields = append(fields, key)
+		}
 	}
 	if !reflect.DeepEqual(keys, fields) {
 		t.Errorf("keys in the file: %v\nkeys there are:   %v", keys, fields)
@@ -74,8 +75,8 @@ func TestPackagedFileHasEveryDefault(t *testing.T) {
 // dropEmpty makes empty lists and maps none, which says as much.
 func dropEmpty(c *Config) {
 	v := reflect.ValueOf(c).Elem()
-	for i := range v.NumField() {
-		f := v.Field(i)
+	for _, field := range reflect.VisibleFields(v.Type()) {
+		f := v.FieldByIndex(field.Index)
 		if k := f.Kind(); (k == reflect.Map || k == reflect.Slice) && f.Len() == 0 {
 			f.SetZero()
 		}

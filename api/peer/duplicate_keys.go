@@ -33,8 +33,7 @@ func checkDuplicateFields(b []byte, t reflect.Type, prefix string) error {
 			return fmt.Errorf("%s%s and %s%s are the same key: keep one of them", prefix, other, prefix, key)
 		}
 		first[low] = key
-		for i := range t.NumField() {
-			f := t.Field(i)
+		for _, f := range reflect.VisibleFields(t) {
 			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); strings.EqualFold(name, key) {
 				if err := checkDuplicateFields(given[key], f.Type, prefix+key+"."); err != nil {
 					return err

@@ -20,10 +20,10 @@ type S3Config struct {
 	Prefix string `json:"prefix,omitempty"`
 	Region string `json:"region,omitempty"`
 	// CAFile is the authority of the server's certificate; empty for the system's.
-	CAFile string `json:"caFile,omitempty"`
+	CAFile string `json:"caFile,omitempty" file:"plain"`
 	// AccessKeyFile and SecretKeyFile are files with the credentials.
-	AccessKeyFile string `json:"accessKeyFile,omitempty"`
-	SecretKeyFile string `json:"secretKeyFile,omitempty"`
+	AccessKeyFile string `json:"accessKeyFile,omitempty" file:"secret"`
+	SecretKeyFile string `json:"secretKeyFile,omitempty" file:"secret"`
 }
 
 // Set tells whether there is one.
@@ -72,7 +72,7 @@ type SSHConfig struct {
 	// Directory exists there.
 	Directory string `json:"directory,omitempty"`
 	// KeyFile is a private key without a passphrase.
-	KeyFile string `json:"keyFile,omitempty"`
+	KeyFile string `json:"keyFile,omitempty" file:"secret"`
 	// HostKey is the one public key that the host must show, as in known_hosts or in
 	// its /etc/ssh/ssh_host_ed25519_key.pub: "ssh-ed25519 AAAA...".
 	HostKey string `json:"hostKey,omitempty"`

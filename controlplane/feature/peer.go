@@ -28,6 +28,7 @@ import (
 
 // Peer is what all features of a peer share. Its fields do not change once the store is open.
 type Peer struct {
+	// Config is what this process started with. Read the keys with the tag apply:"live" from CurrentConfig.
 	Config   peer.Config
 	Identity peer.Identity
 	Version  string
@@ -35,6 +36,8 @@ type Peer struct {
 	Log      *slog.Logger
 	// Security returns the settings that this peer runs with.
 	Security func() security.Settings
+	// Live follows the site's settings. It is nil where they never change, as in a restore drill.
+	Live *LiveConfig
 
 	Raft       *raftfsm.Node
 	Store      *store.Store

@@ -1,10 +1,9 @@
 # /etc/controld/controld.yaml configures this peer. Every key is listed with its default.
-# To change a key, remove the # before it. Then run `systemctl reload controld` for
-# logLevel, or `systemctl restart controld` for any other key. Restart one peer at a time,
-# and check `controld status` before the next.
-# Cluster-wide settings (CIDRs, NodePort range, virtual IP) are set by `controld init`,
-# and stored in peer.json on each peer that joins. controld keeps its identity,
-# certificates and data under /var/lib/controld.
+# To change a key, remove the # before it. controld keeps its identity, certificates and
+# data under /var/lib/controld.
+#
+# The keys in the first part belong to this host. Apply them with
+# `systemctl restart controld`, or logLevel with `systemctl reload controld`.
 
 # Unique name of this peer, as a lowercase DNS name. If empty, the host name in lower case
 # is used. Only init and join read this key; a peer keeps its name afterwards.
@@ -38,6 +37,33 @@
 # streams into pods, without bodies. Up to ten files of 100 MB are kept for 30 days.
 #auditLog: /var/lib/controld/audit/audit.log
 
+# EncryptionConfiguration file for encryption at rest. It must have mode 0600 and be owned
+# by controld, and is reloaded when it changes.
+#encryptionConfig: ""
+
+# Directory for this peer's snapshots. Another directory needs a drop-in for
+# controld.service with ReadWritePaths=.
+#snapshotDirectory: /var/lib/controld/snapshots
+
+# The supply (the built-in registry and apt repository) is stored on every peer in
+# /var/lib/controld/supply, which may be a separate disk. It uses at most supplyLimit, and
+# leaves 2 GiB of the disk free. See /usr/share/doc/controld/docs/applications/supply.md.
+#supplyLimit: 100Gi
+
+# debug, info, warn or error.
+#logLevel: info
+
+# The remaining keys have one value for the whole site, and the files that they name are
+# copied to all peers. Edit a key on any one peer, and run `systemctl reload controld`.
+# Where a key needs it, the peers then restart one at a time. A key that is left out has
+# the site's value, so write the default to return to it. `controld config` shows the values
+# that apply. See /usr/share/doc/controld/docs/operate/site-configuration.md.
+
+# Unused addresses on the nodes' L2 network for Services of type LoadBalancer: ranges,
+# CIDRs or single addresses, for example ["192.0.2.100-192.0.2.120"]. They form the
+# AddressPool "default". See /usr/share/doc/controld/docs/networking/loadbalancers.md.
+#loadBalancerAddresses: []
+
 # An audit.k8s.io/v1 Policy file that replaces the built-in policy, and the kubeconfig of
 # a webhook that also receives the events, in batches.
 #auditPolicy: ""
@@ -45,15 +71,11 @@
 
 # Kubernetes feature gates and API versions (GROUP/VERSION, api/all, api/ga, api/beta or
 # api/alpha), for example {MutatingAdmissionPolicy: false} and
-# {resource.k8s.io/v1beta1: true}. Unknown names are rejected. Set these keys and the
-# files below identically on every peer. Files need absolute paths and must be readable by
-# the user controld. See /usr/share/doc/controld/docs/reference/api.md.
+# {resource.k8s.io/v1beta1: true}. Unknown names are rejected. Files need absolute paths
+# and must be readable by the user controld. See
+# /usr/share/doc/controld/docs/reference/api.md.
 #featureGates: {}
 #runtimeConfig: {}
-
-# EncryptionConfiguration file for encryption at rest. It must have mode 0600 and be owned
-# by controld, and is reloaded when it changes.
-#encryptionConfig: ""
 
 # Authentication in addition to certificates and ServiceAccounts: an
 # AuthenticationConfiguration file for OIDC and other JWT issuers, which is reloaded when
@@ -62,7 +84,7 @@
 #authenticationWebhook: ""
 
 # AuthorizationConfiguration file that replaces the default authorizer chain. It must
-# include Node and RBAC, and is reloaded when it changes.
+# include Node and RBAC. When it changes, the peers restart one at a time.
 #authorizationConfig: ""
 
 # Admission plugins to enable or disable relative to the defaults, and an
@@ -78,25 +100,15 @@
 
 # Time without contact before a failed leader is replaced: 750ms to 5s. A leader that may
 # only be busy gets 5s, or twice this value if that is longer. Increase it if the network
-# between the peers has short outages. Change it on every peer, one at a time. While the
-# values differ, a partitioned leader may hold the virtual IP for a few seconds at the
-# same time as the new leader.
+# between the peers has short outages.
 #electionTimeout: 750ms
 
-# Time without a heartbeat before a node is marked unreachable: 2s to 1h. The leader's
-# value applies, so set the same value on every peer.
+# Time without a heartbeat before a node is marked unreachable: 2s to 1h.
 #nodeMonitorGracePeriod: 40s
 
 # Default time for which pods tolerate an unreachable or not-ready node: 0s to 24h, in
-# whole seconds. The peer that handles a pod's creation adds the toleration, so set the
-# same value on every peer.
+# whole seconds.
 #podEvictionWait: 5m
-
-# Unused addresses on the nodes' L2 network for Services of type LoadBalancer: ranges,
-# CIDRs or single addresses, for example ["192.0.2.100-192.0.2.120"]. They form the
-# AddressPool "default"; create other pools with kubectl. The leader's value applies, so
-# set the same value on every peer. See /usr/share/doc/controld/docs/networking/loadbalancers.md.
-#loadBalancerAddresses: []
 
 # Number of concurrent workers per controller, 1 to 1000, for example {deployment: 10}.
 # Use the names from `controld status`, without "controller/".
@@ -109,17 +121,14 @@
 #controllerBurst: 0
 
 # KubeSchedulerConfiguration file (kubescheduler.config.k8s.io/v1) with profiles and
-# plugin weights and arguments, as for kube-scheduler. If empty, the defaults apply. The
-# leader's file is used, so put the same file on every peer.
+# plugin weights and arguments, as for kube-scheduler. If empty, the defaults apply.
 #schedulerConfig: ""
 
 # Every peer takes a snapshot of all cluster objects each snapshotInterval (1m to 744h; 0s
 # disables this), and keeps the newest snapshotKeep in snapshotDirectory. Snapshots of
-# other clusters are never deleted. Another directory needs a drop-in for controld.service
-# with ReadWritePaths=. See /usr/share/doc/controld/docs/recover/backup.md.
+# other clusters are never deleted. See /usr/share/doc/controld/docs/recover/backup.md.
 #snapshotInterval: 1h
 #snapshotKeep: 24
-#snapshotDirectory: /var/lib/controld/snapshots
 
 # The leader also copies each of its snapshots to a bucket of an S3-compatible object store,
 # and keeps snapshotKeep of them there. Credentials are in files that the user controld may
@@ -134,7 +143,7 @@
 #snapshotSSH: {}
 
 # A backup set also holds the data of the volumes, the supply and the hosts' configuration
-# files. Set one destination, the same on every peer, and run `controld backup init`.
+# files. Set one destination, and run `controld backup init`.
 # backupS3 and backupSSH have the fields of snapshotS3 and snapshotSSH. backupDirectory is a
 # directory on one peer that the user controld owns: {peer: host1, path: /mnt/backup}.
 # See /usr/share/doc/controld/docs/recover/site-backup.md.
@@ -156,13 +165,6 @@
 # The bandwidth limit for all backups, verifications and restores together. 0 means no limit.
 #backupMiBPerSecond: 0
 
-# The supply (the built-in registry and apt repository) is stored on every peer in
-# /var/lib/controld/supply, which may be a separate disk. It uses at most supplyLimit, and
-# leaves 2 GiB of the disk free. Superseded items are deleted when they have been unused
-# for supplyKeep (0s means never). See /usr/share/doc/controld/docs/applications/supply.md and
-# /usr/share/doc/controld/docs/applications/supply-garbage-collection.md.
-#supplyLimit: 100Gi
+# Superseded items of the supply are deleted when they have been unused for this long (0s
+# means never). See /usr/share/doc/controld/docs/applications/supply-garbage-collection.md.
 #supplyKeep: 720h
-
-# debug, info, warn or error.
-#logLevel: info

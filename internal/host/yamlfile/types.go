@@ -47,12 +47,12 @@ func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error 
 	case t.Kind() == reflect.Struct:
 		m, ok := v.(map[string]any)
 		var names []string
-		for i := range t.NumField() {
-			name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
+		for _, field := range reflect.VisibleFields(t) {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			if name != "" && name != "-" {
 				names = append(names, name)
 			}
-			nested = append(nested, forms.typeErrors(strings.TrimPrefix(key+"."+name, "."), m[name], t.Field(i).Type)...)
+			nested = append(nested, forms.typeErrors(strings.TrimPrefix(key+"."+name, "."), m[name], field.Type)...)
 		}
 		if !ok {
 			want = "a section: lines of KEY: VALUE"
