@@ -4,6 +4,7 @@ package addresspool
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 
 	"github.com/tripod-cluster/tripod/api/pool"
@@ -32,6 +34,11 @@ var resource = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Res
 
 // EnsureDefault creates the AddressPool "default" unless it exists. It fails if the pool exists with other addresses.
 func EnsureDefault(ctx context.Context, client dynamic.Interface, addresses []string) (created bool, err error) {
+	return createOrElse(ctx, client, addresses, func(existing *unstructured.Unstructured) error { return checkAddresses(existing, addresses) })
+}
+
+// createOrElse creates the pool "default", or calls ifExists with it.
+func createOrElse(ctx context.Context, client dynamic.Interface, addresses []string, ifExists func(*unstructured.Unstructured) error) (created bool, err error) {
 	desired := &unstructured.Unstructured{}
 	desired.SetGroupVersionKind(resource.GroupVersion().WithKind("AddressPool"))
 	desired.SetName(name)
@@ -43,7 +50,7 @@ func EnsureDefault(ctx context.Context, client dynamic.Interface, addresses []st
 	for {
 		existing, err := client.Resource(resource).Get(ctx, name, metav1.GetOptions{})
 		if err == nil {
-			return false, checkAddresses(existing, addresses)
+			return false, ifExists(existing)
 		}
 		if apierrors.IsNotFound(err) {
 			_, err = client.Resource(resource).Create(ctx, desired, metav1.CreateOptions{})
@@ -55,6 +62,41 @@ func EnsureDefault(ctx context.Context, client dynamic.Interface, addresses []st
 			return false, fmt.Errorf("create the AddressPool %s: %w: see `controld status`, then run this again", name, err)
 		}
 	}
+}
+
+// SetDefault gives the AddressPool "default" the addresses, and creates it if necessary. With onlyIfMissing, it leaves an
+// existing pool alone. It does nothing without addresses, because a missing line never deletes a pool.
+func SetDefault(ctx context.Context, api feature.API, addresses []string, onlyIfMissing bool) error {
+	if len(addresses) == 0 {
+		return nil
+	}
+	client, err := connect(ctx, api)
+	if err != nil {
+		return err
+	}
+	_, err = createOrElse(ctx, client, addresses, func(existing *unstructured.Unstructured) error {
+		if onlyIfMissing || checkAddresses(existing, addresses) == nil {
+			return nil
+		}
+		patch, err := json.Marshal(map[string]map[string][]string{"spec": {"addresses": addresses}})
+		if err != nil {
+			return err
+		}
+		_, err = client.Resource(resource).Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{})
+		return err
+	})
+	return err
+}
+
+func connect(ctx context.Context, api feature.API) (dynamic.Interface, error) {
+	if err := api.AwaitReady(ctx); err != nil {
+		return nil, err
+	}
+	client, err := api.Dynamic()
+	if err != nil {
+		return nil, fmt.Errorf("make client: %w", err)
+	}
+	return client, nil
 }
 
 func checkAddresses(existing *unstructured.Unstructured, want []string) error {
@@ -82,12 +124,9 @@ func normalize(addresses []string) []string {
 // Feature serves the route with which `controld init` creates the default pool.
 func Feature(api feature.API) feature.Feature {
 	ensure := func(ctx context.Context, addresses []string) (bool, error) {
-		if err := api.AwaitReady(ctx); err != nil {
-			return false, err
-		}
-		client, err := api.Dynamic()
+		client, err := connect(ctx, api)
 		if err != nil {
-			return false, fmt.Errorf("make client: %w", err)
+			return false, err
 		}
 		return EnsureDefault(ctx, client, addresses)
 	}
