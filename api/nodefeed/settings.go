@@ -2,6 +2,7 @@ package nodefeed
 
 import (
 	"cmp"
+	"encoding/json"
 
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/security"
@@ -20,6 +21,8 @@ type Settings struct {
 	Time     *timeapi.Settings  `json:"time,omitempty"`
 	Supply   *Supply            `json:"supply,omitempty"`
 	DNS      *sitedns.Settings  `json:"dns,omitempty"`
+	// Nodes is the section `nodes` of the site file, which features/siteconfig/nodesettings decodes.
+	Nodes *json.RawMessage `json:"nodes,omitempty"`
 }
 
 // Supply tells a node how to use the built-in registry and apt repository.
@@ -39,5 +42,6 @@ func (s Settings) merge(newer Settings) Settings {
 		Time:     cmp.Or(newer.Time, s.Time),
 		Supply:   cmp.Or(newer.Supply, s.Supply),
 		DNS:      cmp.Or(newer.DNS, s.DNS),
+		Nodes:    cmp.Or(newer.Nodes, s.Nodes),
 	}
 }

@@ -124,6 +124,8 @@ type Config struct {
 	Doubts error `json:"-"`
 	// Dir is where the file is, or would be; empty: from no file.
 	Dir string `json:"-"`
+	// Written has the sorted keys that the file has, those of a section after a dot. They win over the site's values.
+	Written []string `json:"-"`
 }
 
 // UserNamespaces are those of pods with hostUsers: false.
@@ -248,7 +250,16 @@ func Parse(b []byte) (Config, error) {
 	if err := c.validate(); err != nil {
 		return Config{}, err
 	}
+	c.Written = writtenKeys(j)
 	return c.normalize(yamlfile.CheckDocument(b)), nil
+}
+
+// Validate checks a configuration that was changed after Parse. What Parse would add to Doubts is an error.
+func (c Config) Validate() error {
+	if err := c.validate(); err != nil {
+		return err
+	}
+	return c.normalize().Doubts
 }
 
 // YAML is the configuration as a file would have it.

@@ -6,6 +6,28 @@ import (
 	"slices"
 )
 
+// sections are the keys whose own keys are changed one by one.
+var sections = []string{"network", "proxy", "storage", "fencing", "memorySwap"}
+
+// writtenKeys returns the sorted keys of a valid file in JSON. A key without a value does not count.
+func writtenKeys(file []byte) (written []string) {
+	var values map[string]json.RawMessage
+	_ = json.Unmarshal(file, &values) // Parse has decoded it.
+	for key, value := range values {
+		switch {
+		case string(value) == "null":
+		case slices.Contains(sections, key):
+			for _, inner := range writtenKeys(value) {
+				written = append(written, key+"."+inner)
+			}
+		default:
+			written = append(written, key)
+		}
+	}
+	slices.Sort(written)
+	return written
+}
+
 // flatten turns a configuration into its top-level keys, those of sections with
 // the section before them, and their values as text.
 func flatten(c Config) map[string]string {
@@ -19,7 +41,7 @@ func flatten(c Config) map[string]string {
 	}
 	out := map[string]string{}
 	for k, v := range m {
-		if section, ok := v.(map[string]any); ok && (k == "network" || k == "proxy" || k == "storage" || k == "fencing") {
+		if section, ok := v.(map[string]any); ok && slices.Contains(sections, k) {
 			for sk, sv := range section {
 				out[k+"."+sk] = fmt.Sprint(sv)
 			}
