@@ -93,7 +93,9 @@ type Report struct {
 	Generation int64  `json:"generation"`
 	Outdated   bool   `json:"outdated,omitempty"`
 	Restarting bool   `json:"restarting,omitempty"`
-	Problem    string `json:"problem,omitempty"`
-	// NotInFile has the keys whose value is not the one that the peer's controld.yaml alone would give.
+	// Problem keeps an outdated peer from restarting until an operator acts, and Waiting only for a while.
+	Problem string `json:"problem,omitempty"`
+	Waiting string `json:"waiting,omitempty"`
+	// NotInFile has the keys that were changed after the adoption, and that the peer's controld.yaml alone would not give.
 	NotInFile []string `json:"notInFile,omitempty"`
 }
