@@ -27,6 +27,16 @@ func TestRollback_RefusedBelowTheFloor(t *testing.T) {
 	}
 }
 
+func TestRollback_OfARunningUpgradeIsRefusedBelowTheFloor(t *testing.T) {
+	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
+	host := Host{Role: Peer, Name: "a", Before: upkeepapi.Versions{"controld": "0.1.0~2203"}}
+	plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Settle, Hosts: []Host{host}}
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: plan.storedPlan()}))
+	if _, err := k.Command(t.Context(), "back", nil); !strings.Contains(fmt.Sprint(err), "0.2.0 or later") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
 func TestBegin_RefusesATargetBelowTheFloor(t *testing.T) {
 	k := newCoordinatorWithPackage(t, "")
 	item := supply.Item{Name: "controld_0.1.0~2203_amd64", Control: "Package: controld\nVersion: 0.1.0~2203\nArchitecture: amd64\n"}

@@ -417,7 +417,7 @@ func (p Plan) rollbackPlan() Plan {
 	}
 	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts[:touched]), func(h Host) bool { return len(h.Before) == 0 })
 	slices.Reverse(p.Hosts)
-	p.ID, p.Back, p.Stopped, p.Notes = p.ID+"-back", true, nil, nil
+	p.ID, p.Back, p.Then, p.Stopped, p.Notes = p.ID+"-back", true, "", nil, nil
 	return p.advanceToHost(0)
 }
 
