@@ -135,6 +135,11 @@ func LoadConfigKeys(path string) (c Config, keys []string, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Default(), nil, fmt.Errorf("read configuration: %w", err)
 	}
+	return ParseConfigKeys(path, b)
+}
+
+// ParseConfigKeys is like LoadConfigKeys for the content of a file. Errors begin with path.
+func ParseConfigKeys(path string, b []byte) (c Config, keys []string, err error) {
 	if c, err = parseConfig(path, b); err != nil {
 		return c, nil, err
 	}

@@ -28,10 +28,36 @@ type Source struct {
 	Stored Settings
 	// OnStored, if it is set, receives the name of each file that was taken from Stored.
 	OnStored func(name string)
+	// Files, if it is set, replaces this host's file system.
+	Files FileReader
+}
+
+// FileReader reads the files of a host by their absolute paths.
+type FileReader interface {
+	ReadFile(path string) ([]byte, error)
+	// ListFiles returns the names in a directory, without its subdirectories.
+	ListFiles(dir string) ([]string, error)
+}
+
+type localFiles struct{}
+
+func (localFiles) ReadFile(path string) ([]byte, error) { return inputlimit.File.ReadFile(path) }
+
+func (localFiles) ListFiles(dir string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if !entry.IsDir() {
+			names = append(names, entry.Name())
+		}
+	}
+	return names, err
 }
 
 // Capture returns the value of a key of peer.SiteConfig with the files that it names, and those that these name in turn.
 func (s Source) Capture(values peer.SiteConfig, key string) (Setting, error) {
+	if s.Files == nil {
+		s.Files = localFiles{}
+	}
 	c := capture{Source: s, key: key, files: map[string]File{}}
 	for _, field := range pathFields(&values, key) {
 		name, err := c.add(field.kind, s.Dir, *field.path, field.name)
@@ -106,13 +132,8 @@ func (c *capture) addDirectory(path, name string) error {
 	return nil
 }
 
-func (c *capture) list(dir string) (names []string, err error) {
-	entries, err := os.ReadDir(dir)
-	for _, entry := range entries {
-		if !entry.IsDir() {
-			names = append(names, entry.Name())
-		}
-	}
+func (c *capture) list(dir string) ([]string, error) {
+	names, err := c.Files.ListFiles(dir)
 	prefix := c.exportedName(dir) + "/"
 	if _, isStored := c.Stored[c.key].Files[prefix]; !isStored || !errors.Is(err, fs.ErrNotExist) {
 		return names, err
@@ -126,7 +147,7 @@ func (c *capture) list(dir string) (names []string, err error) {
 }
 
 func (c *capture) read(path string) ([]byte, error) {
-	content, err := inputlimit.File.ReadFile(path)
+	content, err := c.Files.ReadFile(path)
 	name := c.exportedName(path)
 	if file, isStored := c.Stored[c.key].Files[name]; isStored && errors.Is(err, fs.ErrNotExist) {
 		content, err = file.Content, nil

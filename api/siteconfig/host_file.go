@@ -17,8 +17,14 @@ type HostFile struct {
 }
 
 // ReadHostFile reads the file as peer.LoadConfig does.
-func ReadHostFile(path string) (HostFile, error) {
-	config, written, err := peer.LoadConfigKeys(path)
+func ReadHostFile(path string) (HostFile, error) { return newHostFile(peer.LoadConfigKeys(path)) }
+
+// ParseHostFile is ReadHostFile for the content of a file.
+func ParseHostFile(path string, content []byte) (HostFile, error) {
+	return newHostFile(peer.ParseConfigKeys(path, content))
+}
+
+func newHostFile(config peer.Config, written []string, err error) (HostFile, error) {
 	isOmitted := func(key string) bool { return !slices.Contains(written, strings.ToLower(key)) }
 	return HostFile{Config: config, Keys: slices.DeleteFunc(append(Keys(), PoolKey), isOmitted)}, err
 }
@@ -45,7 +51,10 @@ type Line struct {
 type Lines map[string]Line
 
 // Lines reads the files that the keys name.
-func (f HostFile) Lines() Lines {
+func (f HostFile) Lines() Lines { return f.LinesFrom(localFiles{}) }
+
+// LinesFrom is Lines for the files of another host.
+func (f HostFile) LinesFrom(files FileReader) Lines {
 	lines := Lines{}
 	for _, key := range f.Keys {
 		if key == PoolKey {
@@ -54,7 +63,7 @@ func (f HostFile) Lines() Lines {
 			continue
 		}
 		line := Line{Written: Setting{Value: encodeValue(&f.Config.SiteConfig, key)}}
-		if line.Setting, line.Err = (Source{Dir: "/", StateDir: f.Config.StateDir}).Capture(f.Config.SiteConfig, key); line.Err != nil {
+		if line.Setting, line.Err = (Source{Dir: "/", StateDir: f.Config.StateDir, Files: files}).Capture(f.Config.SiteConfig, key); line.Err != nil {
 			line.Setting = line.Written
 		}
 		lines[key] = line

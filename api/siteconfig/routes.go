@@ -90,9 +90,9 @@ const ReportsPrefix = "/tripod/site-reports/"
 type Report struct {
 	Format int `json:"format"`
 	// Generation is that of the last Record that the peer has read. It has applied all of it that needs no restart.
-	Generation int64  `json:"generation"`
-	Outdated   bool   `json:"outdated,omitempty"`
-	Restarting bool   `json:"restarting,omitempty"`
+	Generation int64 `json:"generation"`
+	Outdated   bool  `json:"outdated,omitempty"`
+	Restarting bool  `json:"restarting,omitempty"`
 	// Problem keeps an outdated peer from restarting until an operator acts, and Waiting only for a while.
 	Problem string `json:"problem,omitempty"`
 	Waiting string `json:"waiting,omitempty"`
