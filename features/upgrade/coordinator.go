@@ -38,6 +38,9 @@ const (
 	hostReportsKeyPrefix = "/tripod/upkeep/" // one key per host, named by Host.String
 )
 
+// storeTimeout limits a read or a write that needs a quorum.
+const storeTimeout = 20 * time.Second
+
 // Cluster is the Coordinator's access to the cluster.
 type Cluster interface {
 	// ID returns the cluster ID.
@@ -69,6 +72,8 @@ type Coordinator struct {
 	}
 	// CheckSpace, if it is set, returns an error while the cluster refuses new objects, and so cannot replace evicted pods.
 	CheckSpace func() error
+	// Settings, if it is set, stops an upgrade while the peers' settings differ, and a rollback that would lose some.
+	Settings SiteSettings
 	// Operations, if it is set, coordinates upgrades with the cluster's other operations.
 	Operations *operations.Registry
 
@@ -148,7 +153,7 @@ func (k *Coordinator) CurrentProgress(ctx context.Context, id string) (Progress,
 
 // updatePlan applies decide to the latest plan and stores the result. It retries on conflict.
 func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	var p Plan
 	err := records.Retry(func() (err error) {
@@ -172,6 +177,9 @@ func (k *Coordinator) tryUpdatePlan(ctx context.Context, decide func(p Plan, mor
 		return p, err
 	}
 	if err := p.refuseBelowFloor(); err != nil {
+		return p, err
+	}
+	if err := k.refuseLosingSettings(p); err != nil {
 		return p, err
 	}
 	minor, err := k.refuseRollbackSkew(p)
@@ -267,7 +275,7 @@ func (k *Coordinator) StoreReport(ctx context.Context, h Host, r upkeepapi.Repor
 	if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &previous); err == nil && reflect.DeepEqual(previous, r) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	return k.Records.Write(ctx, map[string]any{hostReportsKeyPrefix + h.String(): r})
 }
@@ -390,6 +398,7 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 		return false, s.Failure
 	}
 	next, waits := Next(p, s)
+	next = k.stopIfSettingsChanged(p, next)
 	if p.Stage == Drain && next.ID == p.ID {
 		next = next.withNotes(s.Warnings)
 	}
@@ -424,7 +433,7 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 		return true, nil
 	}
 	// The step may have used up its time, and that failure must be stored too.
-	writeCtx, cancelWrite := context.WithTimeout(term, 20*time.Second)
+	writeCtx, cancelWrite := context.WithTimeout(term, storeTimeout)
 	defer cancelWrite()
 	return true, k.Records.Write(writeCtx, values, append(lock, v)...)
 }
@@ -537,7 +546,11 @@ func (k *Coordinator) preflight(ctx context.Context, p Plan, members []Member, k
 		t.warnings = append(t.warnings, k.simulateDrains(ctx, p, p.Hosts)...)
 	}
 	incompatible, err := k.checkVersions(ctx, p, members)
-	t.blockingProblems = append(problems, incompatible...)
+	if err != nil {
+		return err
+	}
+	differences, err := k.checkSettings(ctx, p, members)
+	t.blockingProblems = slices.Concat(problems, incompatible, differences)
 	return err
 }
 

@@ -112,8 +112,10 @@ func (p Plan) rememberRollback(previous Plan, q Request) (Plan, error) {
 	return p, nil
 }
 
-// isFIPSBuild recognizes the package versions of `make FIPS=1`.
-func isFIPSBuild(packageVersion string) bool { return strings.HasSuffix(packageVersion, "+fips") }
+// fipsSuffix ends the package versions of `make FIPS=1`.
+const fipsSuffix = "+fips"
+
+func isFIPSBuild(packageVersion string) bool { return strings.HasSuffix(packageVersion, fipsSuffix) }
 
 // checkKeepsFIPS fails if the plan would replace a member's FIPS build with an ordinary build.
 func (p Plan) checkKeepsFIPS(members []Member) error {

@@ -41,7 +41,7 @@ type Server struct {
 func New(p *feature.Peer, d Dependencies) *Server {
 	upgrades := &upgrade.Coordinator{
 		Records: p.Records, Supply: d.Supply.Supply, Cluster: upgradeClusterAdapter{Peer: p, snapshots: d.Snapshots},
-		Drains: d.Predictor.Local, Ceph: d.Ceph, Operations: p.Operations, Log: p.Log,
+		Drains: d.Predictor.Local, Ceph: d.Ceph, Settings: siteSettings{p}, Operations: p.Operations, Log: p.Log,
 	}
 	return &Server{Peer: p, Upgrades: upgrades, desired: &desiredStateProvider{supply: d.Supply, time: d.Time, upgrades: upgrades, raft: p.Raft}}
 }
@@ -124,6 +124,6 @@ func (s *Server) RelayToLocalAgent(ctx context.Context) error {
 		Next: func(ctx context.Context, after string) (upkeepapi.DesiredState, error) {
 			return s.desired.waitForConfirmedChange(ctx, h, after)
 		},
-		Tell: func(ctx context.Context, r upkeepapi.Report) error { return s.Upgrades.StoreReport(ctx, h, r) }}.Run(ctx)
+		Tell: func(ctx context.Context, r upkeepapi.Report) error { return s.Upgrades.StoreOwnReport(ctx, h, r) }}.Run(ctx)
 	return nil
 }

@@ -1,0 +1,172 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/api/upkeepapi"
+	"github.com/tripod-cluster/tripod/features/supply/apt"
+)
+
+// SiteSettings is the Coordinator's access to the settings that have one value for the site.
+type SiteSettings interface {
+	// CompareFiles returns the keys on which the peers' own files differ now. It ignores what it cannot read.
+	CompareFiles(context.Context) []siteconfig.Disagreement
+	// Site returns the stored settings, which are empty until the site has adopted the peers' files.
+	Site() (siteconfig.Site, error)
+	// NotInFiles returns siteconfig.Report.NotInFile by peer name.
+	NotInFiles() (map[string][]string, error)
+}
+
+// lastReleaseWithoutSiteSettings is the package version of the last published commit of 0.2.0.
+const lastReleaseWithoutSiteSettings = "0.2.0+git20270104222146"
+
+// readsOnlyOwnFile reports whether a daemon of that package version ignores the settings in the store.
+func readsOnlyOwnFile(packageVersion string) bool {
+	return packageVersion != "" && apt.Compare(strings.TrimSuffix(packageVersion, fipsSuffix), lastReleaseWithoutSiteSettings) <= 0
+}
+
+// awaitsAdoption reports whether a peer has yet to offer its file to the site.
+func awaitsAdoption(members []Member) bool {
+	return slices.ContainsFunc(members, func(m Member) bool { return m.Role == Peer && readsOnlyOwnFile(m.Package) })
+}
+
+const makeFilesEqual = "give the peers the same values in controld.yaml and the same contents in the files that it names, " +
+	"run `systemctl reload controld` on each peer that you have changed, and then `controld upgrade`"
+
+func describeDisagreement(d siteconfig.Disagreement) string { return "the peers differ: " + d.String() }
+
+// checkSettings fails for each key on which the peers differ. It does not hold back the operating system's updates.
+func (k *Coordinator) checkSettings(ctx context.Context, p Plan, members []Member) (problems health.Report, err error) {
+	if k.Settings == nil || p.System {
+		return nil, nil
+	}
+	site, err := k.Settings.Site()
+	if err != nil {
+		return nil, fmt.Errorf("read the site's settings: %w", err)
+	}
+	disagreements, fix := site.Disagreements, "set the key in a site file, and run `controld config apply FILE`"
+	if awaitsAdoption(members) {
+		disagreements, fix = k.Settings.CompareFiles(ctx), makeFilesEqual
+	}
+	for _, d := range disagreements {
+		problems = append(problems, health.CheckSiteSettings.Fail(describeDisagreement(d), fix))
+	}
+	return problems, nil
+}
+
+// StoreOwnReport is StoreReport for the peer that runs this Coordinator. It reports an installation as failed if the
+// peers' files differ.
+//
+// A leader of 0.2.0 runs no code of this version in its preflight check, so this is the first chance to stop its upgrade.
+// It does not go on without the report, and it repeats the task when the operator resumes, which compares the files again.
+func (k *Coordinator) StoreOwnReport(ctx context.Context, self Host, r upkeepapi.Report) error {
+	if k.Settings == nil || r.Order == "" || r.Failed != "" {
+		return k.StoreReport(ctx, self, r)
+	}
+	mustCompare, err := k.mustCompareFiles(ctx, self, r.Order)
+	if err != nil {
+		return err
+	}
+	if mustCompare {
+		r.Failed = describeStop(k.Settings.CompareFiles(ctx))
+	}
+	return k.StoreReport(ctx, self, r)
+}
+
+// mustCompareFiles reports whether an upgrade waits for this peer's installation while another peer still has 0.2.0.
+// After the last peer, the site adopts the files and reports their differences itself.
+func (k *Coordinator) mustCompareFiles(ctx context.Context, self Host, taskID string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if err := k.Records.ReadIndex(ctx); err != nil { // This peer has just started, so its copy of the plan may be old.
+		return false, fmt.Errorf("%w: %w", errStoreUnavailable, err)
+	}
+	p, err := k.Plan()
+	if err != nil || !p.Runs() || p.Back || p.System || p.Stage != Install || p.taskID() != taskID {
+		return false, err
+	}
+	members, _, err := k.membersAndReports(ctx)
+	return awaitsAdoption(slices.DeleteFunc(members, func(m Member) bool { return m.Name == self.Name })), err
+}
+
+// describeStop returns "" if there is no disagreement.
+func describeStop(disagreements []siteconfig.Disagreement) string {
+	if len(disagreements) == 0 {
+		return ""
+	}
+	lines := make([]string, len(disagreements))
+	for i, d := range disagreements {
+		lines[i] = describeDisagreement(d)
+	}
+	return strings.Join(lines, "\n  ") + "\n  This peer has the new version, in which such a setting has one value for the site. " +
+		"Each peer still uses its own file.\n  To continue, " + makeFilesEqual + "."
+}
+
+// refuseLosingSettings returns an error if the rest of a rollback would drop settings that only the store has.
+func (k *Coordinator) refuseLosingSettings(p Plan) error {
+	if p.Then == "back" {
+		p = p.rollbackPlan()
+	}
+	if k.Settings == nil || !p.Back || !p.Runs() || p.System || p.Then == "pause" {
+		return nil
+	}
+	// A peer that has 0.2.0 again, as after a failed installation, loses nothing more and no longer updates its report.
+	remaining := slices.DeleteFunc(slices.Clone(p.Hosts[p.At:]), func(h Host) bool {
+		return p.skipsHost(h) || !readsOnlyOwnFile(h.Before[h.Role.daemonName()]) || readsOnlyOwnFile(k.Installed(h))
+	})
+	if len(remaining) == 0 {
+		return nil
+	}
+	losses, err := k.describeLosses(remaining)
+	if err != nil {
+		return fmt.Errorf("cannot check which settings a rollback would lose: %w", err)
+	}
+	if len(losses) > 0 {
+		return fmt.Errorf("cannot roll back: 0.2.0 reads only each host's own file, and would lose settings:\n  %s", strings.Join(losses, "\n  "))
+	}
+	return nil
+}
+
+// describeLosses lists what the hosts would lose with 0.2.0, followed by the steps that prevent it.
+func (k *Coordinator) describeLosses(hosts []Host) (lines []string, _ error) {
+	notInFiles, err := k.Settings.NotInFiles()
+	if err != nil {
+		return nil, err
+	}
+	site, err := k.Settings.Site()
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range hosts {
+		if keys := notInFiles[h.Name]; h.Role == Peer && len(keys) > 0 {
+			lines = append(lines, fmt.Sprintf("controld.yaml on %s lacks the site's value of %s", h.Name, strings.Join(keys, ", ")))
+		}
+	}
+	if slices.Sort(lines); len(lines) > 0 {
+		lines = append(lines, "Run `controld config export --dir DIR`, write those values in controld.yaml on these peers, "+
+			"copy the files that they name to /etc/controld, and run `systemctl reload controld` there.")
+	}
+	if len(site.Settings.Only(siteconfig.NodesKey).Changed(nil)) > 0 {
+		lines = append(lines, "The section nodes of `controld config export` is only in the store. "+
+			"Write its values in each node's noded.yaml, and then run `controld config apply` on a file with `nodes: {}`.")
+	}
+	return lines, nil
+}
+
+// stopIfSettingsChanged repeats that check when the step from previous to next gives a host its task, because settings
+// can change while the earlier hosts are rolled back.
+func (k *Coordinator) stopIfSettingsChanged(previous, next Plan) Plan {
+	issuesTask := next.Stage == Install && !next.Held && (previous.Held || previous.taskID() != next.taskID())
+	if !next.Back || !issuesTask {
+		return next
+	}
+	if err := k.refuseLosingSettings(next); err != nil {
+		next.Held, next.Stopped = true, []string{err.Error()}
+	}
+	return next
+}
