@@ -3,6 +3,7 @@
 package automation
 
 import (
+	"crypto/sha256"
 	"flag"
 	"fmt"
 	"os"
@@ -33,6 +34,7 @@ func TestPlaybook_InstallsAndRepeats(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"Prepare", prepare},
+		{"PlaybookIsThatOf020", testPlaybookIsThatOf020},
 		{"FirstRun", testFirstRun},
 		{"SecondRunChangesNothing", testSecondRunChangesNothing},
 		{"NoLogHasASecret", testNoLogHasASecret},
@@ -80,6 +82,19 @@ func prepare(t *testing.T) {
 		h.ConfigureNode(t)
 	}
 	second.Run(t, "hostname "+strings.ToUpper(second.Name()))
+}
+
+// playbookOf020 is the SHA-256 of the playbook that prepare extracts from `git show 07cc3d62:docs/install/automation.md`.
+// A checksum also works in a source archive, which has no history.
+const playbookOf020 = "3c2df6dabf85fab207caf0edbda900d687607ce03f0de250ce4c08e9058d4e38"
+
+// Operators have copied the playbook of 0.2.0, so it must keep working.
+func testPlaybookIsThatOf020(t *testing.T) {
+	playbook, err := os.ReadFile(filepath.Join(bed.State, "tripod.yml"))
+	testbed.Must(t, err)
+	if got := fmt.Sprintf("%x", sha256.Sum256(playbook)); got != playbookOf020 {
+		t.Errorf("got a playbook with the checksum %s, want %s: if the page must change, make this suite run both playbooks", got, playbookOf020)
+	}
 }
 
 // runPlaybook returns Ansible's summary, which has one line for each host.
