@@ -1,8 +1,10 @@
 package plane
 
 import (
+	"context"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"testing"
 
@@ -21,6 +23,13 @@ func (p *Plane) Kubectl(t testing.TB, args ...string) {
 	if out, err := exec.CommandContext(t.Context(), kubectl.path(), append(flags, args...)...).CombinedOutput(); err != nil {
 		t.Fatalf("kubectl %v: %v\n%s", args, err, out[max(0, len(out)-2000):])
 	}
+}
+
+// Controld returns a command of controld for the first host. It runs in the peer's namespaces, so it finds the admin socket.
+func (p *Plane) Controld(ctx context.Context, args ...string) *exec.Cmd {
+	enter := []string{"--target", strconv.Itoa(p.API(0).cmd.Process.Pid), "--mount", "--net", "--uts",
+		controld.path(), "--config", filepath.Join(p.hosts[0].dir, "controld.yaml")}
+	return exec.CommandContext(ctx, "nsenter", append(enter, args...)...)
 }
 
 // Status returns what `controld status` shows on the first host.
