@@ -48,9 +48,13 @@ func want(t *testing.T, unit map[string][]string, settings map[string]string) {
 func TestDaemonsAreWatched(t *testing.T) {
 	for _, name := range []string{"controld", "noded"} {
 		u := unit(t, name+".service")
+		reload := map[string]string{
+			"controld": "/usr/bin/controld config --check --config /etc/controld/controld.yaml /bin/kill -HUP $MAINPID /usr/bin/controld reload",
+			"noded":    "/bin/kill -HUP $MAINPID /usr/bin/noded config --check --config /etc/noded/noded.yaml",
+		}
 		want(t, u, map[string]string{"Type": "notify", "Restart": "always", "NotifyAccess": "main",
 			"ExecStart":  "/usr/bin/" + name + " run --config /etc/" + name + "/" + name + ".yaml",
-			"ExecReload": "/bin/kill -HUP $MAINPID /usr/bin/" + name + " config --check --config /etc/" + name + "/" + name + ".yaml"})
+			"ExecReload": reload[name]})
 		if len(u["Service.WatchdogSec"]) != 1 {
 			t.Errorf("%s has no watchdog", name)
 		}

@@ -17,8 +17,26 @@ var (
 	PeerConfigIgnored = define(Definition{
 		Code: "peer-config-ignored", Severity: SeverityWarning,
 		Title:    "controld ignores a part of a configuration file",
-		NextStep: "Correct what `controld config --check` reports on that peer, and restart controld.",
+		NextStep: "Correct what `controld config --check` reports on that peer, and run `systemctl reload controld`.",
 		Page:     "reference/api.md",
+	})
+	SiteSettingsDiffer = define(Definition{
+		Code: "site-settings-differ", Severity: SeverityWarning,
+		Title:    "The peers have different values for a setting of the site",
+		NextStep: "Correct the key in controld.yaml on a peer that has the wrong value, and run `systemctl reload controld` there.",
+		Page:     "operate/site-configuration.md",
+	})
+	SiteSettingsNotApplied = define(Definition{
+		Code: "site-settings-not-applied", Severity: SeverityWarning,
+		Title:    "A peer's settings are not those of the site",
+		NextStep: "Run `systemctl reload controld` on that peer, and correct what `journalctl -u controld` reports.",
+		Page:     "operate/site-configuration.md",
+	})
+	SiteSettingsTakenBack = define(Definition{
+		Code: "site-settings-taken-back", Severity: SeverityWarning,
+		Title:    "A setting was taken back, because a peer did not serve with it",
+		NextStep: "`controld config` shows the reason. Set a corrected value. To keep the old one, run `controld config export | controld config apply -`.",
+		Page:     "operate/site-configuration.md",
 	})
 	PeerNotServing = define(Definition{
 		Code: "peer-not-serving", Severity: SeverityCritical,

@@ -43,6 +43,9 @@ func isLive(key string) bool {
 	return !known || field.Tag.Get("apply") == "live"
 }
 
+// IsReadAtStart reports whether the start of a peer depends on a key.
+func IsReadAtStart(key string) bool { return !isLive(key) }
+
 func fieldValue(c *peer.SiteConfig, key string) reflect.Value {
 	return reflect.ValueOf(c).Elem().FieldByIndex(fields[key].Index)
 }

@@ -16,6 +16,8 @@ type Effective struct {
 	Resolution
 	// Shared is set if the site has a Record. Without one, the peer runs with its file.
 	Shared bool
+	// Failure is the last change that was taken back, if no other has followed.
+	Failure *Failure
 	// StateErr says why the peer's copy of the site's settings could not be read. Only the file counts then.
 	StateErr error
 }
@@ -40,6 +42,7 @@ func Load(path string) (Effective, error) {
 	if !e.Shared {
 		return e, nil
 	}
+	e.Failure = state.Record.Failure
 	withOwnPaths := maps.Clone(e.Wanted)
 	for key, setting := range e.Wanted {
 		if line, isWritten := e.Lines[key]; isWritten && line.Setting.Equal(setting) {

@@ -27,17 +27,28 @@ type State struct {
 	Attempt  Attempt  `json:"attempt,omitzero"`
 }
 
-// Attempt counts the starts with settings on trial that have not ended with a serving peer.
+// Attempt follows the starts with settings on trial, until the peer serves.
 type Attempt struct {
 	// Digest is Settings.RestartDigest.
 	Digest string `json:"digest"`
-	Starts int    `json:"starts"`
+	// Running is set while a process tries the settings, and Crashes counts those that never cleared it.
+	Running bool `json:"running,omitempty"`
+	Crashes int  `json:"crashes,omitempty"`
 	// Failure is set once the cause is known.
 	Failure string `json:"failure,omitempty"`
 }
 
-// maxStarts allows for one power cut during a trial.
-const maxStarts = 2
+// maxCrashes allows for one power cut during a trial.
+const maxCrashes = 2
+
+// AtStart returns the Attempt as a new process sees it.
+func (a Attempt) AtStart() Attempt {
+	if a.Running {
+		a.Running = false
+		a.Crashes++
+	}
+	return a
+}
 
 // ReadState returns the zero State if the peer has none.
 func ReadState(stateDir string) (State, error) {
@@ -119,7 +130,7 @@ func (s State) Resolve(id string, lines Lines) Resolution {
 		return r
 	}
 	r.Trial.Digest = r.Wanted.RestartDigest()
-	if a := s.Attempt; a.Digest == r.Trial.Digest && (a.Failure != "" || a.Starts >= maxStarts) {
+	if a := s.Attempt; a.Digest == r.Trial.Digest && (a.Failure != "" || a.Crashes >= maxCrashes) {
 		r.Wanted, r.Trial.Failure = fallback, a.Failure
 		if a.Failure == "" {
 			r.Trial.Failure = "controld ended twice before it served: `journalctl -u controld` there shows why"

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
@@ -19,39 +22,72 @@ func configCommand(f *flags) *cobra.Command {
 	c := cli.Reporting(&cobra.Command{
 		Use:   "config",
 		Short: "Print or validate the configuration",
-		Long: `Print the configuration file merged with the defaults. controld uses these
-values at its next start.`,
+		Long: `Print the values that apply on this peer: its configuration file, merged with
+the site's settings and the defaults. A comment marks each value that comes from
+the site, and says if a line in the file does not apply.`,
 		Example: `  controld config
   controld config --check`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			cfg, path := peer.Default(), ""
+			effective, path := siteconfig.Effective{Config: peer.Default()}, ""
 			if !defaults {
 				path = f.config
 				_, err := os.Stat(path)
 				if check && err != nil && path != peer.DefaultConfigPath {
 					return fmt.Errorf("read configuration: %w", err)
 				}
-				if cfg, err = f.load(); err != nil {
+				if effective, err = f.loadEffective(); err != nil {
 					return err
 				}
 			}
 			if check {
-				return daemon.CheckConfig(cfg, path)
+				return daemon.CheckConfig(effective.Config, path)
 			}
 			if err := yamlfile.CheckFiles(path); err != nil {
 				return err
 			}
-			b, err := yaml.Marshal(cfg)
+			if effective.StateErr != nil {
+				c.PrintErrf("warning: the site's values may differ from these, because this peer's copy cannot be read: %v\n", effective.StateErr)
+			}
+			text, err := annotatedConfig(effective)
 			if err != nil {
 				return err
 			}
-			return cli.Print(c, cfg, cli.Text("%s", b))
+			return cli.Print(c, effective.Config, cli.Text("%s", text))
 		},
 	})
 	c.Flags().BoolVar(&defaults, "defaults", false, "print the built-in defaults and ignore the file")
 	c.Flags().BoolVar(&check, "check", false, "only validate the file: print nothing, and fail if it is invalid")
 	return c
+}
+
+// annotatedConfig returns the configuration as YAML, with a comment before each key whose value has an origin to explain.
+func annotatedConfig(effective siteconfig.Effective) (string, error) {
+	plain, err := yaml.Marshal(effective.Config)
+	if err != nil {
+		return "", err
+	}
+	var text strings.Builder
+	if f := effective.Failure; f != nil {
+		fmt.Fprintf(&text, "# The change of %s was taken back, because peer %s did not serve with it:\n#   %s\n",
+			strings.Join(f.Keys, ", "), f.Peer, strings.Join(strings.Fields(f.Reason), " "))
+	}
+	unprinted := siteconfig.Keys()
+	for line := range strings.Lines(string(plain)) {
+		if key, _, _ := strings.Cut(line, ":"); slices.Contains(unprinted, key) {
+			unprinted = slices.DeleteFunc(unprinted, func(other string) bool { return other == key })
+			if origin := effective.Origin(key); origin != "" {
+				fmt.Fprintf(&text, "# %s\n", origin)
+			}
+		}
+		text.WriteString(line)
+	}
+	for _, key := range unprinted { // The encoder omits empty values.
+		if origin := effective.Origin(key); origin != "" {
+			fmt.Fprintf(&text, "# %s\n%s: %s\n", origin, key, effective.Wanted.Get(key).Value)
+		}
+	}
+	return text.String(), nil
 }
 
 // checkEnrollment is for the commands that end by starting the service. They must not change the host or the cluster if

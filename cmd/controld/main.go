@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 )
@@ -45,7 +46,13 @@ func cancelOnHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 type flags struct{ config string }
 
 func (f *flags) load() (peer.Config, error) {
-	cfg, err := peer.LoadConfig(f.config)
+	effective, err := f.loadEffective()
+	return effective.Config, err
+}
+
+// loadEffective combines the file with this peer's copy of the site's settings.
+func (f *flags) loadEffective() (siteconfig.Effective, error) {
+	cfg, err := siteconfig.Load(f.config)
 	if errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0 {
 		return cfg, fmt.Errorf("%w: run this as root", err)
 	}
@@ -73,7 +80,7 @@ func root() *cobra.Command {
 	cli.AddGroup(c, "Run applications", supplyCommand(f), applicationsCommand(f), importCommand(), schedulerCommand())
 	cli.AddGroup(c, "Secure", kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), hardenCommand(), auditCommand())
 	cli.AddGroup(c, "Back up and recover", backupCommand(f), snapshotCommand(f), recoveryKeyCommand(), recoverCommand(f), followCommand(f))
-	c.AddCommand(runCommand(f), upkeepCommand(), packageFieldsCommand(), timeSyncCommand(), readdressFilesCommand(f))
+	c.AddCommand(runCommand(f), reloadCommand(), upkeepCommand(), packageFieldsCommand(), timeSyncCommand(), readdressFilesCommand(f))
 	c.AddCommand(cli.VersionCommand("controld", version, version), cli.ManPageCommand("controld", 8))
 	cli.Finish(c)
 	return c

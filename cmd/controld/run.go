@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -11,11 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/host/sandbox"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func runCommand(f *flags) *cobra.Command {
@@ -41,8 +44,9 @@ command.`,
 			set(cfg.LogLevel)
 			log := journal.New(&level)
 			slog.SetDefault(log)
-			hup := make(chan os.Signal, 1)
+			hup, reloads := make(chan os.Signal, 1), make(chan os.Signal, 1)
 			signal.Notify(hup, syscall.SIGHUP)
+			signal.Notify(reloads, syscall.SIGHUP)
 			go func() {
 				for range hup {
 					n, err := peer.LoadConfig(f.config)
@@ -51,16 +55,47 @@ command.`,
 						continue
 					}
 					set(n.LogLevel)
-					log.Info("log level reloaded; other settings take effect at the next start", "level", n.LogLevel)
+					log.Info("log level reloaded; this host's other keys take effect at the next start", "level", n.LogLevel)
 				}
 			}()
 			heap.Bound()
-			load := func() (peer.Config, error) { return peer.LoadConfig(f.config) }
-			if err := daemon.Run(c.Context(), cfg, daemon.Options{Version: version, Log: log, Load: load, ConfigPath: f.config}); err != nil {
+			err = daemon.Run(c.Context(), cfg, daemon.Options{Version: version, Log: log, Load: f.load, ConfigPath: f.config, Reloads: reloads})
+			if errors.Is(err, daemon.ErrStartAgain) && c.Context().Err() == nil {
+				// The process keeps its ID, so that `systemctl start` returns only when the peer serves.
+				log.Info("starting again", "reason", err)
+				err = startAgain()
+			}
+			if err != nil {
 				err = sandbox.ExplainUnreachable(err, cfg.StateDir, filepath.Dir(peer.DefaultConfigPath))
 				return fmt.Errorf("run: %w", peer.WithOwnershipHint(err, cfg.StateDir))
 			}
 			return nil
+		},
+	})
+}
+
+func startAgain() error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	return syscall.Exec(program, os.Args, os.Environ())
+}
+
+// reloadCommand lets `systemctl reload controld` wait until the site has the edits, and fail if it has not.
+func reloadCommand() *cobra.Command {
+	return cli.Service(&cobra.Command{
+		Use:     "reload",
+		Short:   "Make the edits in controld.yaml the site's values",
+		Long:    "controld.service runs this command for `systemctl reload controld`.",
+		Example: "  controld reload",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			err := hostapi.Do(c.Context(), admin, siteconfig.ReloadRoute, hostapi.None{})
+			if errors.Is(err, hostapi.ErrUnsupported) { // A restore drill shares no settings.
+				return nil
+			}
+			return err
 		},
 	})
 }

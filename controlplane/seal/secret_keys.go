@@ -6,6 +6,7 @@ import (
 	"crypto/cipher"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -85,7 +86,7 @@ func (keys SecretKeys) Decrypt(storeKey string, stored []byte) ([]byte, error) {
 	name := SecretKeyName(stored)
 	i := keys.index(name)
 	if name == "" || i < 0 {
-		return nil, fmt.Errorf("the encryption key %q is not available", name)
+		return nil, fmt.Errorf("the encryption key %q %w", name, ErrUnknownSecretKey)
 	}
 	aead, err := keys[i].aead()
 	if err != nil {
@@ -97,3 +98,6 @@ func (keys SecretKeys) Decrypt(storeKey string, stored []byte) ([]byte, error) {
 	}
 	return plain, nil
 }
+
+// ErrUnknownSecretKey is the error for a value whose key the cluster does not have.
+var ErrUnknownSecretKey = errors.New("is not available")

@@ -59,6 +59,13 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err := p.certs.Rotator.Settle(ctx, false); err != nil {
 		p.local.Log.Warn("cannot sync the CAs; starting the API server with this peer's local CAs", "error", err)
 	}
+	readyChecks := map[string]func() error{"raft-leader": p.local.Readiness.CheckLeader, "raft-disk": p.local.Raft.CheckDisk}
+	if p.settings != nil {
+		if err := p.settings.Settle(); err != nil {
+			return err
+		}
+		readyChecks["site-settings"] = p.settings.CheckReady
+	}
 	p.local.Readiness.SetWaiting("the Kubernetes API to start")
 	p.expectPodCaches()
 	stopEncryption := p.encryption.Start(ctx)
@@ -72,7 +79,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		PodEvictionWait: (*time.Duration)(&p.local.Config.PodEvictionWait),
 		Options:         apiOptions(p.local.Config),
 		Security:        p.local.Security(),
-		ReadyChecks:     map[string]func() error{"raft-leader": p.local.Readiness.CheckLeader, "raft-disk": p.local.Raft.CheckDisk},
+		ReadyChecks:     readyChecks,
 		HoldNodes:       p.leader.AwaitFirstScheduling,
 		Components:      map[string]func() error{"scheduler": p.leader.SchedulerHealth, "controller-manager": p.leader.ControllersHealth},
 

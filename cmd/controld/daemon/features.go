@@ -95,6 +95,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		timeService.Feature(), // Its node settings depend on those of p.certs.
 		p.status.Feature(),
 		configFeature(local, o.Options),
+		p.settingsFeature(o.Options, secrets),
 		p.addresses.Feature(local, o.nextStart, p.answersAt, storage.CheckAddressChange),
 		readdresspeer.ListenersFeature(local, o.configured, o.usingFallback),
 		sitePower.Feature(),
@@ -102,7 +103,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		autoscaler.Feature(p.api),
 		p.leader.Feature(local),
 		p.vip.Feature(local),
-		newMembership(local, p.certs, secrets, supply, p.space.Memory).Feature(p.tokens),
+		newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord).Feature(p.tokens),
 		splitbrain.Feature(local),
 		addresspool.Feature(p.api),
 		sitednspeer.Feature(local),

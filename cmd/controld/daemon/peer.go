@@ -18,7 +18,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
-	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
@@ -38,6 +37,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/peer/certs"
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
 	"github.com/tripod-cluster/tripod/features/security/peer/hardening"
+	siteconfigpeer "github.com/tripod-cluster/tripod/features/siteconfig/peer"
 	"github.com/tripod-cluster/tripod/features/upgrade/minorupgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
@@ -58,6 +58,7 @@ type Peer struct {
 	guard      storespace.Guard
 	api        *localapi.Handle
 	vip        apivip.Address
+	settings   *siteconfigpeer.Manager // It is nil in a restore drill.
 	security   *hardening.Manager
 	version    *minorupgrade.Manager
 	certs      *certs.Manager
@@ -86,6 +87,8 @@ type Options struct {
 	Load func() (peer.Config, error)
 	// ConfigPath is the file that Load reads. It may be empty.
 	ConfigPath string
+	// Reloads asks for the file to be read again. It may be nil.
+	Reloads <-chan os.Signal
 }
 
 // checked refuses a configuration that no peer starts with, and returns its profiles of the scheduler.
@@ -122,13 +125,8 @@ func (o Options) nextStartWith(p *feature.Peer, s security.Settings) (err error)
 			return err
 		}
 	}
-	if err := checkSettings(cfg); err != nil {
+	if err := checkWithProfile(cfg, s); err != nil {
 		return err
-	}
-	if s.Profile == security.CIS {
-		if _, err := podsecurity.Merge(cfg.AdmissionConfig); err != nil {
-			return err
-		}
 	}
 	return cfg.CheckPeerAddress(p.Identity.Address)
 }
@@ -168,6 +166,23 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err != nil {
 		return err
 	}
+	if id.Alone { // A drill takes none of production's settings, which name other machines.
+		return run(ctx, cfg, id, nil, o)
+	}
+	settings, err := openSettings(cfg, id, o)
+	if err != nil {
+		return err
+	}
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	defer context.AfterFunc(ctx, func() {
+		settings.AwaitOtherRestart()
+		stop()
+	})()
+	return settings.Stopped(run(running, settings.Config(), id, settings, o))
+}
+
+func run(ctx context.Context, cfg peer.Config, id peer.Identity, settings *siteconfigpeer.Manager, o Options) error {
 	configured := cfg
 	cfg, usingFallback := readdresspeer.FallbackListeners(cfg, id.Address)
 	if err := errors.Join(refuseClone(ctx, cfg, id, o.Log), exemptClusterFromProxy(id), cfg.CheckPeerAddress(id.Address)); err != nil {
@@ -190,6 +205,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err != nil {
 		return err
 	}
+	p.settings, p.local.Live = settings, feature.NewLiveConfig(cfg)
 	starting, started := context.WithCancel(ctx)
 	defer started()
 	go systemd.ExtendStartTimeout(starting)
@@ -253,7 +269,9 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if errors.Is(context.Cause(ctx), feature.ErrRestart) {
 		systemd.Notify(daemon.SdNotifyReady) // A planned restart is no failed start.
 	}
-	systemd.Notify(daemon.SdNotifyStopping)
+	if !errors.Is(context.Cause(ctx), ErrStartAgain) { // For systemd, that start goes on.
+		systemd.Notify(daemon.SdNotifyStopping)
+	}
 	p.local.Log.Info("stopping")
 	<-leadDone // the virtual address and the tasks of the leader are let go first
 	p.handOver()

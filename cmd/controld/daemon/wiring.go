@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
@@ -124,9 +125,10 @@ func supplyConsumers(upgrades *upgradepeer.Server, applications *applicationspee
 
 func newMembership(
 	p *feature.Peer, cas *certs.Manager, secrets *secretstore.Store, server *supplypeer.Server, memory *storespace.MemoryMonitor,
+	site func() (*siteconfig.Record, error),
 ) *membershippeer.Manager {
 	return &membershippeer.Manager{
-		Identity: p.Identity, PKI: p.PKI, Raft: p.Raft, Sync: p.Sync, Secrets: secrets,
+		Identity: p.Identity, PKI: p.PKI, Raft: p.Raft, Sync: p.Sync, Secrets: secrets, SiteSettings: site,
 		Document: cas.Rotator.Document, CheckRemoval: server.Supply.CheckPeerRemoval, RequiredMemory: memory.RequiredMemory, Log: p.Log,
 		StepDownTarget: func(ctx context.Context) (raftfsm.PeerID, error) {
 			return readiness.StepDownTarget(ctx, p.Hosts.Peers, p.Raft.Status(ctx))

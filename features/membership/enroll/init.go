@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/dataplane/announce"
 	"github.com/tripod-cluster/tripod/features/networks/networksapi"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
@@ -183,6 +184,9 @@ func (o InitOptions) found(name string, addr netip.Addr, cl peer.Cluster) (peer.
 	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
 	if err := os.RemoveAll(string(dir)); err != nil { // of a run that was interrupted
 		return id, fmt.Errorf("clear %s: %w", dir, err)
+	}
+	if err := os.RemoveAll(siteconfig.Dir(c.StateDir)); err != nil { // of an interrupted join or reset
+		return id, err
 	}
 	g, err := o.PKI.firstGeneration(c.StateDir, time.Now())
 	if err != nil {

@@ -109,6 +109,9 @@ func (o JoinOptions) writeState(plan joinPlan) error {
 	if err := security.Save(o.Config.StateDir, plan.response.Security); err != nil {
 		return err
 	}
+	if err := o.inheritSettings(plan.id, plan.response.Site); err != nil {
+		return err
+	}
 	return peer.WriteIdentity(o.Config.StateDir, plan.id)
 }
 

@@ -19,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
@@ -139,6 +140,9 @@ func (r *restoreTarget) installPeerIDAndCAs(c peer.Config) error {
 	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
 	if err := os.RemoveAll(string(dir)); err != nil { // left by an interrupted run
 		return fmt.Errorf("clear %s: %w", dir, err)
+	}
+	if err := os.RemoveAll(siteconfig.Dir(c.StateDir)); err != nil { // left by an interrupted join or reset
+		return err
 	}
 	if _, err := dir.Adopt(r.sealedDocument.Authorities, time.Now()); err != nil {
 		return fmt.Errorf("write the cluster's CAs: %w", err)

@@ -3,6 +3,7 @@ package membershipapi
 import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -33,6 +34,8 @@ type JoinResponse struct {
 	Voter      bool         `json:"voter"` // second call: it votes already
 	// Security holds the cluster's security settings, so that the new peer has them at its first start.
 	Security security.Settings `json:"security,omitzero"`
+	// Site holds the site's settings with their secrets; first call only, and nil until all peers share them.
+	Site *siteconfig.Record `json:"site,omitempty"`
 	// KubernetesMinor is the version that the cluster serves. Peers of 0.2.0 omit it.
 	KubernetesMinor kubeversion.Minor `json:"kubernetesMinor,omitempty"`
 	// RequiredMemory is the least memory of a new peer, in bytes. Peers of 0.2.0 omit it.

@@ -55,6 +55,9 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 		if doc, derr := m.Document(); derr == nil && doc != nil {
 			resp.Encryption = doc.Encryption
 		}
+		if err == nil && m.SiteSettings != nil {
+			resp.Site, err = m.SiteSettings()
+		}
 	}
 	if err != nil {
 		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)

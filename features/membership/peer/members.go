@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/members"
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
@@ -40,6 +41,8 @@ type Manager struct {
 	Secrets  *secretstore.Store
 	// Document returns the sealed document, whose encryption keys a joining peer needs.
 	Document func() (*seal.Contents, error)
+	// SiteSettings returns what a joining peer inherits, or nil.
+	SiteSettings func() (*siteconfig.Record, error)
 	// CheckRemoval returns an error if the named peer must not be removed.
 	CheckRemoval func(ctx context.Context, name string) error
 	// RequiredMemory returns the least memory of a new peer, in bytes.

@@ -46,6 +46,7 @@ var keyRules = []keyRule{
 	{"/tripod/fencing/settings", preferCurrent, "fencing settings"},
 	{"/tripod/fencing/lease-time", preferCurrent, "fencing settings"},
 	{"/tripod/dns", preferCurrent, "DNS settings"},
+	{"/tripod/site/", preferCurrent, "the site's settings"},
 	{"/tripod/ceph/", preferCurrent, "the connection to Ceph"},
 	{"/tripod/storage/switches/", preferCurrent, "unfinished moves of shared volumes"},
 	{"/tripod/backup/passwords/", preferCurrent, "passwords of backup destinations"},
@@ -61,6 +62,7 @@ var keyRules = []keyRule{
 	{"/tripod/backup/volumes/", fromSnapshot, ""},     // The leader reads the destination again.
 	{"/tripod/backup/restores/", fromSnapshot, ""},    // They belong to the snapshot's PVCs.
 	{"/tripod/peers/", fromSnapshot, ""},              // Each peer reports again.
+	{"/tripod/site-reports/", fromSnapshot, ""},       // Each peer reports again.
 	{"/tripod/upkeep/", fromSnapshot, ""},             // Each host reports again.
 	{"/tripod/readdress", fromSnapshot, ""},           // The leader repeats later moves on the restored objects.
 	// These take effect only for the cluster ID that they name, which a restore changes.

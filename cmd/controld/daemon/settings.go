@@ -1,0 +1,78 @@
+package daemon
+
+import (
+	"context"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/features/networks/addresspool"
+	siteconfigpeer "github.com/tripod-cluster/tripod/features/siteconfig/peer"
+	"github.com/tripod-cluster/tripod/internal/host/journal"
+)
+
+// ErrStartAgain is returned by Run before the peer has served, if it needs a new process for the site's settings.
+var ErrStartAgain = siteconfigpeer.ErrOutdatedStart
+
+func openSettings(cfg peer.Config, id peer.Identity, o Options) (_ *siteconfigpeer.Manager, err error) {
+	file := siteconfig.HostFileOf(cfg)
+	if o.ConfigPath != "" {
+		if file, err = siteconfig.ReadHostFile(o.ConfigPath); err != nil {
+			return nil, err
+		}
+	}
+	return siteconfigpeer.Open(file, o.ConfigPath, id, o.Log.With("peer", id.Name))
+}
+
+// settingsFeature keeps this peer's settings equal to the site's.
+func (p *Peer) settingsFeature(o Options, secrets *secretstore.Store) feature.Feature {
+	if p.settings == nil {
+		return feature.Feature{}
+	}
+	local := p.local
+	p.settings.Connect(siteconfigpeer.Dependencies{
+		Secrets: secrets, Raft: local.Raft, Operations: local.Operations, Live: local.Live, DrainWrites: p.security.DrainWrites,
+		Ready: local.Readiness.Ready, Waiting: local.Readiness.Waiting, HasLeader: func() bool { return local.Readiness.CheckLeader() == nil },
+		Check:          func(cfg peer.Config) error { return checkWithProfile(cfg, local.Security()) },
+		CheckIgnored:   func(cfg peer.Config) error { cfg.EncryptionConfig = ""; return checkIgnored(cfg, "") },
+		CheckNextStart: func() error { return o.nextStartWith(local, local.Security()) },
+		SetDefaultPool: func(ctx context.Context, addresses []string, onlyIfMissing bool) error {
+			return addresspool.SetDefault(ctx, p.api, addresses, onlyIfMissing)
+		},
+	})
+	f := p.settings.Feature()
+	f.Tasks = append(f.Tasks, feature.Task{Name: "reload", Run: func(ctx context.Context) error { return p.followReloads(ctx, o) }})
+	return f
+}
+
+func (p *Peer) followReloads(ctx context.Context, o Options) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-o.Reloads:
+		}
+		if err := p.settings.Reload(ctx); err != nil {
+			p.local.Log.ErrorContext(journal.WithoutDeduplication(ctx), "configuration not reloaded", "error", peer.WithOwnershipHint(err, p.local.Config.StateDir))
+		}
+	}
+}
+
+// checkWithProfile returns the error with which a peer that has these security settings would refuse cfg.
+func checkWithProfile(cfg peer.Config, s security.Settings) error {
+	if err := checkSettings(cfg); err != nil || s.Profile != security.CIS {
+		return err
+	}
+	_, err := podsecurity.Merge(cfg.AdmissionConfig)
+	return err
+}
+
+func (p *Peer) siteRecord() (*siteconfig.Record, error) {
+	if p.settings == nil {
+		return nil, nil
+	}
+	return p.settings.Record()
+}
