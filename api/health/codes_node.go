@@ -132,6 +132,24 @@ var (
 		NextStep: "Run `controld dns`, and upgrade the hosts or remove the entry that the message names.",
 		Page:     "networking/dns.md#check-the-settings",
 	})
+	NodeSettingsRefused = define(Definition{
+		Code: "node-settings-refused", Severity: SeverityWarning,
+		Title:    "A node has refused or taken back a setting of the site",
+		NextStep: "Change the value in the site file, or give the node an override. If you repair the host instead, run `systemctl reload noded` there.",
+		Page:     "operate/noded.md#if-a-node-refuses-a-value",
+	})
+	NodeSettingsPending = define(Definition{
+		Code: "node-settings-pending", Severity: SeverityInfo,
+		Title:    "Some nodes do not use the site's latest settings yet",
+		NextStep: "Wait a few minutes. If a node stays on the list, upgrade it, or run `noded status` there.",
+		Page:     "operate/noded.md#settings-for-all-nodes",
+	})
+	NodeSettingsOverridden = define(Definition{
+		Code: "node-settings-overridden", Severity: SeverityInfo,
+		Title:    "A node's noded.yaml differs from the site's settings",
+		NextStep: "To use the site's value, remove the key from /etc/noded/noded.yaml and run `systemctl restart noded`.",
+		Page:     "operate/noded.md#which-value-applies",
+	})
 	LoadBalancerAnnouncementFailing = define(Definition{
 		Code: "load-balancer-announcement-failing", Severity: SeverityCritical,
 		Title:    "A node cannot announce a LoadBalancer address",

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strconv"
 	"time"
 
@@ -30,6 +31,25 @@ type Update struct {
 // a Forbidden error. A stream that reaches its maximum age is reopened at once.
 func (r *Receiver) Follow(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
 	return r.follow(ctx, api, pos, true, apply)
+}
+
+// FetchSettings opens the feed only until a peer has sent the settings.
+func FetchSettings(ctx context.Context, api rest.Interface) (Settings, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r := NewReceiver(slog.New(slog.DiscardHandler))
+	_, received := r.Settings()
+	ended := make(chan error, 1)
+	go func() { ended <- r.follow(ctx, api, &Position{}, false, nil) }()
+	select {
+	case err := <-ended:
+		return Settings{}, err
+	case <-received:
+		cancel()
+		<-ended
+	}
+	settings, _ := r.Settings()
+	return settings, nil
 }
 
 // follow opens a session for the extensions only if the stream is a lasting one.

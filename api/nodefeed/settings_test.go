@@ -237,3 +237,20 @@ func TestLimitAge_EndsWithTheClientCertificate(t *testing.T) {
 		}
 	})
 }
+
+func TestFetchSettings_WaitsForAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newSettingsPeer(t, 7)
+		api := typedcore.NewForConfigOrDie(&rest.Config{Host: "http://peer", QPS: -1, Transport: p}).RESTClient()
+		p.noQuorum.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if got, err := FetchSettings(ctx, api); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %+v and %v without a quorum, want a timeout", got, err)
+		}
+		p.noQuorum.Store(false)
+		if got, err := FetchSettings(t.Context(), api); err != nil || got.Trust == nil || got.Trust.Generation != 7 {
+			t.Errorf("got %+v and %v, want generation 7", got, err)
+		}
+	})
+}

@@ -13,11 +13,13 @@ import (
 
 	"github.com/spf13/cobra"
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
+	siteconfignode "github.com/tripod-cluster/tripod/features/siteconfig/node"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/features/timesync/joinclock"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -136,6 +138,11 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 		SandboxImage: cfg.SandboxImage, CgroupDriver: cfg.CgroupDriver,
 		APIAddress: cfg.APIAddress(), HealthAddress: cfg.HealthAddress(), ReadyTimeout: f.wait, Out: progress,
 		OnChange: func() { result.Changed = true },
+	}
+	if !joined || f.force { // A node that only renews its certificate follows the site already.
+		o.SaveSettings = func(ctx context.Context, api kubernetes.Interface) error {
+			return siteconfignode.SaveForJoin(ctx, api, result.Node, cfg)
+		}
 	}
 	if f.noStart {
 		o.Unit = "-"

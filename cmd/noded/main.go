@@ -14,7 +14,6 @@ import (
 	"k8s.io/component-base/version"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/features/backup/transfer"
 	"github.com/tripod-cluster/tripod/features/disks/capture"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
@@ -69,40 +68,4 @@ func command() *cobra.Command {
 func versionLine() string {
 	v := version.Get()
 	return fmt.Sprintf("noded %s (%s, %s)", v.GitVersion, v.GoVersion, v.Platform)
-}
-
-func configCommand(load func() (config.Config, error)) *cobra.Command {
-	var defaults, check bool
-	c := cli.Reporting(&cobra.Command{
-		Use:   "config",
-		Short: "Print or validate the configuration",
-		Long: `Print the configuration file merged with the defaults. noded uses these values
-at its next start.`,
-		Example: `  noded config
-  noded config --check`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := config.Default(), error(nil)
-			if !defaults {
-				c, err = load()
-			}
-			if check {
-				if err != nil {
-					return err
-				}
-				return daemon.CheckStart(c)
-			}
-			if err = errors.Join(err, c.Doubts); err != nil {
-				return err
-			}
-			b, err := c.YAML()
-			if err != nil {
-				return err
-			}
-			return cli.Print(cmd, c, cli.Text("%s", b))
-		},
-	})
-	c.Flags().BoolVar(&defaults, "defaults", false, "print the built-in defaults and ignore the file")
-	c.Flags().BoolVar(&check, "check", false, "only validate the file: print nothing, and fail if it is invalid")
-	return c
 }

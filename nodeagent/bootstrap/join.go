@@ -63,6 +63,8 @@ type Options struct {
 
 	// CheckHost, if set, is called once the cluster's networks are known and before the host changes. An error ends the join.
 	CheckHost func(context.Context, Cluster) error
+	// SaveSettings, if set, is called with the node's client just before the host becomes a node. An error ends the join.
+	SaveSettings func(context.Context, kubernetes.Interface) error
 	// OnChange, if set, is called whenever Join writes a certificate, or enables, starts or restarts a service.
 	OnChange func()
 	// ToleratedPressure lists the pressure conditions that do not make the join fail.
@@ -447,6 +449,11 @@ func (j *joiner) enroll(ctx context.Context) error {
 	}
 	if err := security.Sync(j.Root, settings.Settings); err != nil {
 		return err
+	}
+	if j.SaveSettings != nil {
+		if err := j.SaveSettings(ctx, node); err != nil {
+			return fmt.Errorf("%w: run the same command again", err)
+		}
 	}
 	if err := j.paths.saveIdentity(identityOf(j.Host)); err != nil {
 		return err

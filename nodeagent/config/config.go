@@ -251,7 +251,9 @@ func Parse(b []byte) (Config, error) {
 		return Config{}, err
 	}
 	c.Written = writtenKeys(j)
-	return c.normalize(yamlfile.CheckDocument(b)), nil
+	c, doubts := c.corrected()
+	c.Doubts = errors.Join(append([]error{yamlfile.CheckDocument(b)}, doubts...)...)
+	return c, nil
 }
 
 // Validate checks a configuration that was changed after Parse. What Parse would add to Doubts is an error.
@@ -259,7 +261,10 @@ func (c Config) Validate() error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	return c.normalize().Doubts
+	_, doubts := c.corrected()
+	return errors.Join(slices.DeleteFunc(doubts, func(doubt error) bool {
+		return c.Doubts != nil && strings.Contains(c.Doubts.Error(), doubt.Error())
+	})...)
 }
 
 // YAML is the configuration as a file would have it.

@@ -41,7 +41,10 @@ func TestPackagedFileShowsEveryKeyWithItsDefault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !reflect.DeepEqual(got, Default()) {
+	if want := keys(flatten(Default())); !slices.Equal(got.Written, want) {
+		t.Errorf("got the written keys %v, want %v", got.Written, want)
+	}
+	if got.Written = nil; !reflect.DeepEqual(got, Default()) {
 		t.Errorf("the file's defaults differ from the code's:\n got %+v\nwant %+v", got, Default())
 	}
 	// Leaving a key out gives its default too, so presence is looked at apart.

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -12,9 +11,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
 
-// normalize removes or corrects settings of a valid configuration that have no effect or a misleading one, and records
-// a warning for each in Doubts.
-func (c Config) normalize(warnings ...error) Config {
+// corrected removes or corrects settings of a valid configuration that have no effect or a misleading one, and returns
+// a warning for each.
+func (c Config) corrected() (_ Config, warnings []error) {
 	warn := func(key, format string, args ...any) {
 		warnings = append(warnings, fmt.Errorf(key+": "+format, args...))
 	}
@@ -66,6 +65,5 @@ func (c Config) normalize(warnings ...error) Config {
 		}
 	}
 	c, implausible := c.withoutInvalidEvictionThresholds()
-	c.Doubts = errors.Join(append(warnings, implausible...)...)
-	return c
+	return c, append(warnings, implausible...)
 }

@@ -18,13 +18,16 @@ const (
 
 // Applier keeps the node in line with one field of the cluster's settings.
 type Applier[T any] struct {
-	Name  string
+	Name string
+	// Field returns nil while the value is unknown. The previous one then stays.
 	Field func(nodefeed.Settings) *T
 	// Apply must be idempotent. ErrRestart restarts noded. After another error, it is retried with the latest value.
 	Apply func(context.Context, *T) error
 	// Staggered delays each change by a random part of Node.ScaledInterval, so that the nodes do not all restart or renew
 	// their certificates at once. The first value is not delayed.
 	Staggered bool
+	// Wake, if it is set, makes the Applier call Field and Apply again. It does not shorten the delay of a change.
+	Wake <-chan struct{}
 }
 
 // Task returns the task that runs the Applier on a node.
@@ -36,21 +39,28 @@ func (a Applier[T]) run(ctx context.Context, n *Node, latest func() (nodefeed.Se
 	var value *T
 	var due <-chan time.Time
 	var lastError string
+	var isNew bool // value has not been applied yet
 	for {
 		settings, changed := latest()
-		if next := a.Field(settings); !reflect.DeepEqual(next, value) {
+		if next := a.Field(settings); next != nil && !reflect.DeepEqual(next, value) {
 			var delay time.Duration
 			if a.Staggered && value != nil {
 				delay = rand.N(n.ScaledInterval())
 			}
-			value, due = next, time.After(delay)
+			value, due, isNew = next, time.After(delay), true
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-changed:
 			continue
+		case <-a.Wake:
+			if value != nil && !isNew {
+				due = time.After(0)
+			}
+			continue
 		case <-due:
+			isNew = false
 		}
 		switch err := a.Apply(ctx, value); {
 		case errors.Is(err, ErrRestart):

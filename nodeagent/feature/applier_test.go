@@ -54,3 +54,42 @@ func TestApplier_RetriesWithTheLatestValueAndStaggersChanges(t *testing.T) {
 		}
 	})
 }
+
+func TestApplier_WakeReadsTheFieldAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &Node{Log: slog.New(slog.DiscardHandler), Informers: informers.NewSharedInformerFactory(&fake.Clientset{}, 0)}
+		var value atomic.Pointer[int]
+		var applied atomic.Int64 // the sum of the applied values
+		wake := make(chan struct{})
+		a := Applier[int]{Staggered: true, Wake: wake, Field: func(nodefeed.Settings) *int { return value.Load() }, Apply: func(_ context.Context, v *int) error {
+			applied.Add(int64(*v))
+			return nil
+		}}
+		go func() {
+			_ = a.run(t.Context(), n, func() (nodefeed.Settings, <-chan struct{}) { return nodefeed.Settings{}, nil })
+		}()
+		for _, step := range []struct {
+			name  string
+			value *int
+			want  int64
+		}{
+			{"an unknown value is not applied", nil, 0},
+			{"the first value is applied at once", new(1), 1},
+			{"the same value is applied again", new(1), 2},
+			{"the last known value stays", nil, 3},
+			{"a change is delayed", new(10), 3},
+			{"the delay is not shortened", new(10), 3},
+		} {
+			synctest.Wait()
+			value.Store(step.value)
+			wake <- struct{}{}
+			if synctest.Wait(); applied.Load() != step.want {
+				t.Fatalf("%s: got the sum %d, want %d", step.name, applied.Load(), step.want)
+			}
+		}
+		time.Sleep(n.ScaledInterval())
+		if synctest.Wait(); applied.Load() != 13 {
+			t.Errorf("got the sum %d after the delay, want 13", applied.Load())
+		}
+	})
+}

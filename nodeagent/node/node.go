@@ -261,16 +261,22 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// wanted is the object with the labels this node puts on itself.
-func (m *Manager) wanted() *v1.Node {
+// OwnLabels returns the labels that a node puts on itself, given those in noded.yaml.
+func OwnLabels(name string, configured map[string]string) map[string]string {
 	labels := map[string]string{
-		v1.LabelHostname:          m.cfg.Name,
+		v1.LabelHostname:          name,
 		v1.LabelOSStable:          runtime.GOOS,
 		v1.LabelArchStable:        runtime.GOARCH,
 		"beta.kubernetes.io/os":   runtime.GOOS,
 		"beta.kubernetes.io/arch": runtime.GOARCH,
 	}
-	maps.Copy(labels, m.cfg.Labels)
+	maps.Copy(labels, configured)
+	return labels
+}
+
+// wanted is the object with the labels this node puts on itself.
+func (m *Manager) wanted() *v1.Node {
+	labels := OwnLabels(m.cfg.Name, m.cfg.Labels)
 	return &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.Name, Labels: labels, Annotations: map[string]string{controllerManagedAttachAnnotation: "true", lostAfterAnnotation: ""}}, Spec: v1.NodeSpec{Taints: m.cfg.Taints}}
 }
 

@@ -3,6 +3,8 @@
 # logLevel, or `systemctl restart noded` for any other key. Pods keep running in both
 # cases. `noded config` prints the values that the next start will use. See
 # /usr/share/doc/noded/docs/operate/noded.md.
+# A key in this file wins over the section `nodes` of the site file, even if it has its
+# default. To give many nodes a value, use `controld config apply` on a peer instead.
 # noded keeps its certificates, pods and volumes under /var/lib/noded.
 
 # Name of the Node. If empty, the host joins with its host name and keeps that name.

@@ -24,7 +24,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 	checker := d.newHealthChecker(func() []health.Warning { return list.Warnings() })
 	checker.prober = d.newProber(checker)
 	hardener := &hardening.Manager{Node: n, Active: d.security, ProbeSourceChecks: d.podNetwork.ProbeSourceChecks}
-	reload := reloader{node: n, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads}
+	reload := &reloader{node: n, onSignal: d.site.Retry, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads}
 	list = feature.List{
 		sitednsnode.Feature(n, d.dns, d.networks.Active),
 		agentFeature(n, d.agent),
@@ -55,6 +55,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		supplynode.BlobRelay(d.api.client, d.agent.ImageDirs),
 		timeSyncFeature(n),
 		checker.feature(),
+		d.siteSettingsFeature(reload.reload),
 		feature.Of(feature.Forever("reload", reload.run)),
 	}
 	return list

@@ -2,8 +2,10 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/networks"
@@ -17,60 +19,70 @@ import (
 // proxyModeSwitchTimeout limits a change of the proxy mode. Traffic keeps flowing during the change.
 const proxyModeSwitchTimeout = 2 * time.Minute
 
-// reloader reloads noded.yaml on SIGHUP.
+// reloader reloads the configuration on SIGHUP, and when the site's settings change.
 type reloader struct {
 	node      *feature.Node
 	config    *configuration
 	dataplane *dataplane.Dataplane
 	podCIDRs  networks.Ranges
 	signals   <-chan os.Signal
+	// onSignal is called after each reload that the operator has asked for.
+	onSignal func()
+
+	mu sync.Mutex // held during a reload
 }
 
-func (r reloader) run(ctx context.Context) {
+func (r *reloader) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.signals:
-			r.reload(ctx)
+			_ = r.reload(ctx) // It logs its error.
+			r.onSignal()
 		}
 	}
 }
 
-// reload applies the settings that can change at runtime: the log level and the proxy settings. If the file cannot be
-// read, nothing changes.
-func (r reloader) reload(ctx context.Context) {
+// reload applies the settings that can change at runtime: the log level and the proxy settings. After an error, nothing
+// has changed.
+func (r *reloader) reload(ctx context.Context) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	ctx = journal.WithoutDeduplication(ctx)
 	next, err := r.node.LoadConfig()
 	if err != nil {
 		r.node.Log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)
-		return
+		return err
 	}
 	old := r.node.Config()
-	if level, err := next.Level(); err == nil {
-		r.config.logLevel.Set(level)
-	}
 	if need := config.NeedRestart(old, next); len(need) > 0 {
 		r.node.Log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))
 	}
-	if sameProxyConfig(old.Proxy, next.Proxy) {
-		r.config.storeReloadedSettings(next)
-		r.node.Log.Info("configuration reloaded")
-		return
+	var changed []any
+	if !sameProxyConfig(old.Proxy, next.Proxy) {
+		if err := r.switchProxy(ctx, next); err != nil {
+			r.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
+			return fmt.Errorf("cannot change the Service rules: %w", err)
+		}
+		changed = []any{"proxyMode", next.Proxy.Mode}
 	}
+	if level, err := next.Level(); err == nil {
+		r.config.logLevel.Set(level)
+	}
+	r.config.storeReloadedSettings(next)
+	r.node.Log.Info("configuration reloaded", changed...)
+	return nil
+}
+
+func (r *reloader) switchProxy(ctx context.Context, next config.Config) error {
 	backend, err := modes.Open(PlaneOptions(next, r.podCIDRs, r.node.Log))
 	if err != nil {
-		r.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
-		return
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, proxyModeSwitchTimeout)
 	defer cancel()
-	if err := r.dataplane.SetBackend(ctx, backend); err != nil {
-		r.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
-		return
-	}
-	r.config.storeReloadedSettings(next)
-	r.node.Log.Info("configuration reloaded", "proxyMode", next.Proxy.Mode)
+	return r.dataplane.SetBackend(ctx, backend)
 }
 
 func sameProxyConfig(a, b config.Proxy) bool {

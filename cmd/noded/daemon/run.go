@@ -35,6 +35,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/node/certs"
 	"github.com/tripod-cluster/tripod/features/security/node/cis"
 	"github.com/tripod-cluster/tripod/features/security/node/hardening"
+	siteconfignode "github.com/tripod-cluster/tripod/features/siteconfig/node"
 	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/kube/relist"
@@ -52,9 +53,22 @@ import (
 )
 
 // Run runs the node daemon until ctx is cancelled or a component fails. Containers keep running afterwards. load
-// rereads the configuration for a reload.
-func Run(ctx context.Context, cfg config.Config, load func() (config.Config, error)) error {
-	d, err := newDaemon(cfg, load)
+// rereads noded.yaml, of which file is the content.
+func Run(ctx context.Context, file config.Config, load func() (config.Config, error)) error {
+	settings := &configuration{reloaded: make(chan struct{}, 1), proxyModeChanged: make(chan struct{}, 1)}
+	log := journal.New(&settings.logLevel)
+	site, cfg, err := siteconfignode.Start(file, load, func(c config.Config) error { return checkSiteSettings(c, nil) }, log)
+	if err != nil {
+		return err
+	}
+	settings.cfg = cfg
+	err = runWith(ctx, settings, site, log)
+	site.Stopped(err) // It is not deferred, because a panic is no orderly stop.
+	return err
+}
+
+func runWith(ctx context.Context, settings *configuration, site *siteconfignode.Manager, log *slog.Logger) error {
+	d, err := newDaemon(settings, site, log)
 	if err != nil {
 		return err
 	}
@@ -69,6 +83,7 @@ const rootCAMaxAgeIntervals = 60
 type daemon struct {
 	node      *feature.Node
 	config    *configuration
+	site      *siteconfignode.Manager
 	validator configValidator
 	api       *apiClient
 	certs     *certs.Manager
@@ -95,10 +110,9 @@ type daemon struct {
 	loadBalancers    *loadBalancers
 }
 
-func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, error) {
-	d := &daemon{metrics: prometheus.NewRegistry()}
-	d.config = &configuration{cfg: cfg, reloaded: make(chan struct{}, 1), proxyModeChanged: make(chan struct{}, 1)}
-	d.node = &feature.Node{Config: d.config.current, LoadConfig: load, CheckNextStart: func() error {
+func newDaemon(settings *configuration, site *siteconfignode.Manager, log *slog.Logger) (*daemon, error) {
+	d, cfg := &daemon{config: settings, site: site, metrics: prometheus.NewRegistry()}, settings.current()
+	d.node = &feature.Node{Log: log, Config: d.config.current, LoadConfig: site.LoadConfig, CheckNextStart: func() error {
 		_, _, err := d.validator.checkConfigForNextStart()
 		return err
 	}}
@@ -110,7 +124,6 @@ func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, 
 		return nil, err
 	}
 	d.config.logLevel.Set(level)
-	d.node.Log = journal.New(&d.config.logLevel)
 	slog.SetDefault(d.node.Log)
 	kubelog.Redirect(d.node.Log.With("from", "client").Handler())
 

@@ -65,6 +65,24 @@ type Resolved struct {
 	Overrides map[string]string `json:"overrides,omitempty"`
 }
 
+// With returns r with the given keys as other has or omits them.
+func (r Resolved) With(other Resolved, keys []string) Resolved {
+	result := Resolved{Values: Values{}, Overrides: map[string]string{}}
+	maps.Copy(result.Values, r.Values)
+	maps.Copy(result.Overrides, r.Overrides)
+	for _, key := range keys {
+		delete(result.Values, key)
+		delete(result.Overrides, key)
+		if value, isSet := other.Values[key]; isSet {
+			result.Values[key] = value
+		}
+		if override := other.Overrides[key]; override != "" {
+			result.Overrides[key] = override
+		}
+	}
+	return result
+}
+
 // Resolve returns the values for a node with these labels.
 func (s Site) Resolve(nodeLabels map[string]string) Resolved {
 	r := Resolved{Values: s.Settings.Values(), Overrides: map[string]string{}}
@@ -82,6 +100,9 @@ func (s Site) Resolve(nodeLabels map[string]string) Resolved {
 // Apply returns file, which is a parsed noded.yaml, with the values of the keys that it does not have. It fails for
 // values that noded would refuse or warn about in the file.
 func (v Values) Apply(file config.Config) (config.Config, error) {
+	if len(v) == 0 {
+		return file, nil
+	}
 	c := file
 	for _, key := range slices.Sorted(maps.Keys(v)) {
 		l, known := leaves[key]

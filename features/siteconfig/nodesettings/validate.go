@@ -24,21 +24,21 @@ const (
 
 // Check validates a value of siteconfig.NodesKey before it is stored. Its errors begin with that key.
 func Check(value json.RawMessage) error {
-	site, err := Decode(value)
-	if err != nil {
-		return fmt.Errorf("nodes: %w", err)
+	if len(value) > maxBytes {
+		return fmt.Errorf("nodes: the section is larger than %d KiB: shorten it", maxBytes>>10)
+	}
+	var site Site
+	unknown, err := kjson.UnmarshalStrict(value, &site)
+	if err := errors.Join(append(unknown, err)...); err != nil {
+		return withPrefix("nodes: ", err, "")
 	}
 	return withPrefix("nodes.", site.Validate(), "")
 }
 
-// Decode parses a stored value. It fails for a key of a later release.
-func Decode(value json.RawMessage) (Site, error) {
-	var site Site
-	if len(value) > maxBytes {
-		return site, fmt.Errorf("the section is larger than %d KiB: shorten it", maxBytes>>10)
-	}
-	unknown, err := kjson.UnmarshalStrict(value, &site)
-	return site, errors.Join(append(unknown, err)...)
+// Decode parses a stored value. It ignores the keys of a later release, so a node that does not know a key stays pending.
+func Decode(value json.RawMessage) (site Site, err error) {
+	err = json.Unmarshal(value, &site)
+	return site, err
 }
 
 // Validate returns what noded would refuse or warn about on any host, whatever its labels. Each line of the error begins

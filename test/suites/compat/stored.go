@@ -106,6 +106,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"pulled-images.json":   {"nodeagent/images", "pullRecordsFile"},
 	"resource-claims":      {"nodeagent/dra", "claimRecord"},
 	"settings.json":        {"features/fencing/node/fencingagent/service", "settings"},
+	"site-settings.json":   {"features/siteconfig/node", "state"},
 	"userns.json":          {"nodeagent/userns", "Range"},
 	"volume.json":          {"features/disks/images", "imageMetadata"},
 	"witness.json":         {"features/fencing/node/fencingagent/witness", "stateFile"},

@@ -1,0 +1,35 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tripod-cluster/tripod/dataplane/modes"
+	siteconfignode "github.com/tripod-cluster/tripod/features/siteconfig/node"
+	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/nodeagent/feature"
+)
+
+// checkSiteSettings returns what this host cannot do of a configuration with the site's values.
+func checkSiteSettings(c config.Config, imageDirs []string) error {
+	return errors.Join(validateConfig(c, imageDirs), modes.Usable(c.Proxy.Mode))
+}
+
+// siteSettingsFeature follows the site's settings for nodes. A value for all nodes must not evict the pods of all nodes,
+// so a running node also refuses one that would put it under pressure.
+func (d *daemon) siteSettingsFeature(reload func(context.Context) error) feature.Feature {
+	return d.site.Feature(siteconfignode.Daemon{
+		Node: d.node, Reload: reload, Object: d.agent.Node,
+		Serving: func() error { return errors.Join(d.agent.Healthy(), d.dataplane.Healthy()) },
+		Check: func(c config.Config) error {
+			return errors.Join(checkSiteSettings(c, d.agent.ImageDirs()), d.checkHeadroom(c))
+		},
+	})
+}
+
+func (d *daemon) checkHeadroom(c config.Config) error {
+	reserved, _ := c.ReservedList() // c is valid.
+	hard, _ := c.Thresholds()
+	eviction, _ := c.Eviction()
+	return d.agent.CheckHeadroom(withCephMemory(reserved), hard, eviction.Soft)
+}
