@@ -482,6 +482,13 @@ groups:
     annotations:
       summary: "A node runs its pods without the control plane."
       description: "Start the peers, or repair the network between them and the node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeSettingsRefused
+    expr: max by (code, node) (tripod_health_warnings{code="node-settings-refused"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node has refused or taken back a setting of the site."
+      description: "Change the value in the site file, or give the node an override. If you repair the host instead, run `systemctl reload noded` there. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNodeSupplyFailing
     expr: max by (code, node) (tripod_health_warnings{code="node-supply-failing"}) > 0
     for: 15m
@@ -530,7 +537,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "controld ignores a part of a configuration file."
-      description: "Correct what `controld config --check` reports on that peer, and restart controld. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      description: "Correct what `controld config --check` reports on that peer, and run `systemctl reload controld`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPeerConfigInvalid
     expr: max by (code, node) (tripod_health_warnings{code="peer-config-invalid"}) > 0
     for: 15m
@@ -678,6 +685,27 @@ groups:
     annotations:
       summary: "The site is waiting for its hosts after a power-off."
       description: "Switch the missing hosts on. If one will not return, run `controld poweroff --cancel` so that its pods can move. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSiteSettingsDiffer
+    expr: max by (code, node) (tripod_health_warnings{code="site-settings-differ"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The peers have different values for a setting of the site."
+      description: "Correct the key in controld.yaml on a peer that has the wrong value, and run `systemctl reload controld` there. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSiteSettingsNotApplied
+    expr: max by (code, node) (tripod_health_warnings{code="site-settings-not-applied"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer's settings are not those of the site."
+      description: "Run `systemctl reload controld` on that peer, and correct what `journalctl -u controld` reports. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSiteSettingsTakenBack
+    expr: max by (code, node) (tripod_health_warnings{code="site-settings-taken-back"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A setting was taken back, because a peer did not serve with it."
+      description: "`controld config` shows the reason. Set a corrected value. To keep the old one, run `controld config export | controld config apply -`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodSplitBrain
     expr: max by (code, node) (tripod_health_warnings{code="split-brain"}) > 0
     for: 5m

@@ -96,6 +96,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		p.status.Feature(),
 		configFeature(local, o.Options),
 		p.settingsFeature(o.Options, secrets),
+		p.nodeSettingsFeature(local),
 		p.addresses.Feature(local, o.nextStart, p.answersAt, storage.CheckAddressChange),
 		readdresspeer.ListenersFeature(local, o.configured, o.usingFallback),
 		sitePower.Feature(),

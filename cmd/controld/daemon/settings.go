@@ -76,3 +76,10 @@ func (p *Peer) siteRecord() (*siteconfig.Record, error) {
 	}
 	return p.settings.Record()
 }
+
+func (p *Peer) nodeSettingsFeature(local *feature.Peer) feature.Feature {
+	if p.settings == nil {
+		return feature.Feature{}
+	}
+	return p.settings.NodesFeature(local.SyncedNodes)
+}
