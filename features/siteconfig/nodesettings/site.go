@@ -89,8 +89,6 @@ type Proxy struct {
 	MasqueradeAll *bool `json:"masqueradeAll,omitzero"`
 	// MasqueradeBit is the bit of the packet mark that asks for masquerading, from 0 to 31.
 	MasqueradeBit *int `json:"masqueradeBit,omitzero"`
-	// NodePortAddresses are the ranges of a node's addresses that serve NodePorts, and an empty list means all.
-	NodePortAddresses []string `json:"nodePortAddresses,omitzero"`
 	// LocalhostNodePorts also serves NodePorts on 127.0.0.1.
 	LocalhostNodePorts *bool `json:"localhostNodePorts,omitzero"`
 }
