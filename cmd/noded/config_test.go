@@ -52,3 +52,20 @@ func TestConfigCheck_RejectsAFileAsStateDir(t *testing.T) {
 		t.Errorf("got %v, want an error for the file", err)
 	}
 }
+
+func TestConfig_ShowsTheSitesValuesWithTheirSources(t *testing.T) {
+	dir := t.TempDir()
+	saved := `{"format":1,"good":{"values":{"maxPods":90,"logLevel":"debug"},"overrides":{"maxPods":"size=large"}}}`
+	if err := os.WriteFile(filepath.Join(dir, "site-settings.json"), []byte(saved), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err := call(t, "logLevel: info\nstateDir: "+dir, "config")
+	for _, want := range []string{"\nmaxPods: 90\n", "\nlogLevel: info\n", "maxPods: the site's override for size=large", `logLevel: noded.yaml, instead of the site's "debug"`} {
+		if err != nil || !strings.Contains(out, want) {
+			t.Errorf("got %v and\n%s\nwant %q", err, out, want)
+		}
+	}
+	if _, err := call(t, out, "config"); err != nil {
+		t.Errorf("the output is no valid noded.yaml: %v", err)
+	}
+}
