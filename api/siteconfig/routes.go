@@ -69,8 +69,9 @@ type PeerProgress struct {
 	// Applied is set if the peer runs with the stored settings.
 	Applied    bool `json:"applied"`
 	Restarting bool `json:"restarting,omitempty"`
-	// Problem says why the peer does not apply them yet.
+	// Problem and Waiting say why the peer does not apply them yet. Only a Problem needs an operator.
 	Problem string `json:"problem,omitempty"`
+	Waiting string `json:"waiting,omitempty"`
 }
 
 // Failure is a change that was taken back, because a peer did not serve with it.

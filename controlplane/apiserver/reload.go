@@ -82,7 +82,7 @@ func followFile(ctx context.Context, s *settings, name, path string, write func(
 	if path == "" {
 		return
 	}
-	t := time.NewTicker(s.ReloadInterval / 2) // Upstream needs the other half to notice the copy.
+	t := time.NewTicker(s.ReloadInterval / 4) // The file comes through the store, and upstream needs half of the time to notice the copy.
 	defer t.Stop()
 	logged := ""
 	for {

@@ -42,7 +42,6 @@ func (m *Manager) Reload(ctx context.Context) error {
 	if err := m.storeEdits(ctx); err != nil && !errors.Is(err, errNoRecord) {
 		return fmt.Errorf("the site does not have the edits in controld.yaml yet: %w", err)
 	}
-	m.awaitLiveKeys(ctx)
 	return nil
 }
 

@@ -13,7 +13,13 @@ import (
 
 // Feature keeps this peer's settings equal to the site's. Connect must have been called.
 func (m *Manager) Feature() feature.Feature {
-	reload := func(ctx context.Context, _ hostapi.None) error { return m.Reload(ctx) }
+	reload := func(ctx context.Context, _ hostapi.None) error {
+		if err := m.Reload(ctx); err != nil {
+			return err
+		}
+		m.awaitLiveKeys(ctx)
+		return nil
+	}
 	return feature.Feature{
 		Tasks: []feature.Task{{Name: taskName, Run: m.run}},
 		Routes: []hostapi.Handler{

@@ -20,7 +20,7 @@ const (
 	statusTimeout = 2 * time.Second
 	retryInterval = 500 * time.Millisecond
 	// rereadInterval and the API server's own interval together keep a changed authenticationConfig within ten seconds.
-	rereadInterval = 3 * time.Second
+	rereadInterval = 2 * time.Second
 	// timeForRestartsByHand lets an operator who restarts one peer after the other finish undisturbed.
 	timeForRestartsByHand = time.Minute
 	// maxWaitBeforeStop leaves a stop most of the time that systemd gives it.
@@ -132,7 +132,7 @@ func (r *restarter) observe(ctx context.Context) (operations.Observation, error)
 	case outdated && (v.Trial.OwnEdits || r.deps.CheckNextStart() != nil):
 		report.Problem = "it would not start with its files as they are: `systemctl reload controld` there shows why"
 	case outdated:
-		report.Waiting = r.reasonToWait(ctx, record, v.Wanted)
+		report.Waiting = r.reasonToWait(ctx, record, reports, v.Wanted)
 	}
 	return operations.Observation{
 		Outdated: outdated, Step: r.id.ID, Guards: []records.Version{version},
@@ -155,18 +155,37 @@ func (m *Manager) lastApplyError() error {
 	return m.applyErr
 }
 
-func (r *restarter) reasonToWait(ctx context.Context, record siteconfig.Record, wanted siteconfig.Settings) string {
+func (r *restarter) reasonToWait(ctx context.Context, record siteconfig.Record, reports map[string]siteconfig.Report, wanted siteconfig.Settings) string {
 	if digest := wanted.RestartDigest(); digest != r.outdatedBy {
 		r.outdatedBy, r.outdatedSince = digest, time.Now()
 	}
 	if record.RestartedByHand && time.Since(r.outdatedSince) < timeForRestartsByHand {
 		return "it restarts within a minute, unless it is restarted by hand"
 	}
+	if name := r.startingPeer(ctx, record, reports); name != "" {
+		return "it restarts when peer " + name + " serves"
+	}
 	// An adoption and the return to previous values are never refused, so they can meet another operation.
 	others, _ := r.deps.Operations.List(ctx, operation.Reconfigure.Rule().RefusedBy()...) // The disruption lock still applies.
 	for _, other := range others {
 		if operation.Conflict(operation.Reconfigure, []operation.Status{other}) != nil {
 			return "it restarts after " + other.Kind.Rule().Title
+		}
+	}
+	return ""
+}
+
+// startingPeer returns another peer that answers but has not reported on the trial. It may be trying the new values
+// without the disruption lock, because it was down when they were set.
+func (m *Manager) startingPeer(ctx context.Context, record siteconfig.Record, reports map[string]siteconfig.Report) (name string) {
+	if len(record.Previous) == 0 {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	for _, p := range m.deps.Raft.Status(ctx).Peers {
+		if id := p.Member.ID.String(); id != m.id.ID && p.Reachable && reports[id].Generation < record.Generation {
+			return p.Member.Name
 		}
 	}
 	return ""

@@ -44,7 +44,8 @@ func (m *Manager) peerProgress(ctx context.Context, record siteconfig.Record) (p
 	for _, p := range m.deps.Raft.Status(ctx).Peers {
 		report := reports[p.Member.ID.String()]
 		peers = append(peers, siteconfig.PeerProgress{
-			Name: p.Member.Name, Reachable: p.Reachable, Applied: isApplied(report, record), Restarting: report.Restarting, Problem: report.Problem,
+			Name: p.Member.Name, Reachable: p.Reachable, Applied: isApplied(report, record), Restarting: report.Restarting,
+			Problem: report.Problem, Waiting: report.Waiting,
 		})
 	}
 	return peers, nil
@@ -98,7 +99,9 @@ func (m *Manager) unfinished(context.Context) ([]operation.Status, error) {
 	case problem != "":
 		s.State, s.Progress = operation.Stopped, problem
 	case waiting != "":
-		s.State, s.Progress = operation.Waiting, waiting
+		if s.Progress = waiting; len(record.Previous) == 0 { // It may wait for an operation, which it must not refuse.
+			s.State = operation.Waiting
+		}
 	case len(outdated) > 0:
 		s.Progress = operation.Remaining(outdated)
 	default:
