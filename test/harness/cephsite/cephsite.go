@@ -42,10 +42,18 @@ func EnableCommand(bed *testbed.Testbed) string {
 	return fmt.Sprintf("controld storage enable %s %s %s", bed.Host(1), bed.Host(2), bed.Host(3))
 }
 
-// AddDisk creates a sparse file in DiskDir of a peer, and makes it an OSD.
+// CreateDisk creates a sparse file in DiskDir.
+func CreateDisk(h testbed.Host, name string) error {
+	_, err := h.Try(mountScript + "truncate -s 5G " + DiskDir + "/" + name)
+	return err
+}
+
+// AddDisk creates a disk on a peer, and makes it an OSD.
 func AddDisk(h testbed.Host, name string) error {
-	_, err := h.Try(mountScript+fmt.Sprintf(`truncate -s 5G %[1]s/%[2]s
-controld storage disk add --memory 1Gi %[3]s %[1]s/%[2]s`, DiskDir, name, h), "The disk is in use")
+	if err := CreateDisk(h, name); err != nil {
+		return err
+	}
+	_, err := h.Try(fmt.Sprintf("controld storage disk add --memory 1Gi %s %s/%s", h, DiskDir, name), "The disk is in use")
 	return err
 }
 

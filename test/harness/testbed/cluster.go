@@ -57,10 +57,13 @@ func (c Cluster) Kubeconfig() string { return filepath.Join(c.State, "kubeconfig
 func (c Cluster) Gateway() string { return strings.TrimSuffix(c.Addr(0), "10") + "1" }
 
 // Listen opens a TCP port on the switch, which hosts reach at the listener's address.
-func (c Cluster) Listen() (net.Listener, error) {
+func (c Cluster) Listen() (net.Listener, error) { return c.ListenOn("0") }
+
+// ListenOn is like Listen, for a given port.
+func (c Cluster) ListenOn(port string) (net.Listener, error) {
 	var l net.Listener
 	err := c.Inside(c.Switch(), func() (err error) {
-		l, err = net.Listen("tcp", net.JoinHostPort(c.Gateway(), "0"))
+		l, err = net.Listen("tcp", net.JoinHostPort(c.Gateway(), port))
 		return err
 	})
 	return l, err
