@@ -2,6 +2,9 @@ package peer
 
 import "github.com/tripod-cluster/tripod/api/snapshotapi"
 
+// HowToSet completes the advice to change a key of SiteConfig, as in "set backupKeep " + HowToSet.
+const HowToSet = "in controld.yaml on one peer, and run `systemctl reload controld`"
+
 // SiteConfig has the keys of controld.yaml that have one value for the whole site.
 //
 // A change of a key with the tag apply:"live" takes effect while controld runs. Any other change restarts the peers. The

@@ -1,6 +1,7 @@
 package sitebackup
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"time"
@@ -83,6 +84,31 @@ type State struct {
 	RecoveryKeyOutdated bool `json:"recoveryKeyOutdated,omitempty"`
 	// Owner is the ID of the cluster that could write to the destination when a leader last read its marker.
 	Owner string `json:"owner,omitempty"`
+	// Describes names the destination that the other fields describe. 0.2.0 leaves it empty.
+	Describes string `json:"describes,omitempty"`
+}
+
+// noDestination is the value of State.Describes while no destination is configured.
+const noDestination = "none"
+
+// SwitchTo forgets what is known about another destination than the given one, which is empty if none is configured. The
+// schedule and the running runs stay.
+func (s *State) SwitchTo(destination string) {
+	destination = cmp.Or(destination, noDestination)
+	if s.Describes != "" && s.Describes != destination {
+		*s = State{
+			Backup: ifRunning(s.Backup), Verify: ifRunning(s.Verify),
+			BackupScheduleFrom: s.BackupScheduleFrom, VerifyScheduleFrom: s.VerifyScheduleFrom,
+		}
+	}
+	s.Describes = destination
+}
+
+func ifRunning(run *Run) *Run {
+	if run == nil || run.Phase != PhaseRunning {
+		return nil
+	}
+	return run
 }
 
 // VolumeStatus describes the backups of a PVC. Outcome and Reason are from the newest set, and empty before the first.
@@ -94,6 +120,17 @@ type VolumeStatus struct {
 	Method      Method    `json:"method,omitempty"`
 	LastGoodSet string    `json:"lastGoodSet,omitempty"`
 	LastGood    time.Time `json:"lastGood,omitzero"`
+	// Describes names the destination that has the sets. If it is empty, that is the current one.
+	Describes string `json:"describes,omitempty"`
+}
+
+// At returns what the record says about the given destination.
+func (v VolumeStatus) At(destination string) VolumeStatus {
+	if v.Describes != "" && v.Describes != destination {
+		v = VolumeStatus{Claim: v.Claim, UID: v.UID}
+	}
+	v.Describes = ""
+	return v
 }
 
 // Restore permits one PVC to be filled from a set, and protects the set from retention. It is deleted once the PVC is

@@ -30,6 +30,8 @@ type LeaderTask struct {
 	Name string
 	// Run calls ready once it is healthy.
 	Run func(ctx context.Context, ready func()) error
+	// Unused, if it is set, keeps the task out of the status while the settings give it no work. The task still runs.
+	Unused func() bool
 }
 
 // ReadyAtOnce returns a LeaderTask for a function that needs no preparation.

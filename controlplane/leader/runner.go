@@ -132,6 +132,9 @@ func (r *Runner) runTerm(ctx context.Context, term uint64) {
 func (t *Term) Status() []peer.DutyStatus {
 	var out []peer.DutyStatus
 	for _, d := range t.tasks {
+		if d.unused != nil && d.unused() {
+			continue
+		}
 		out = append(out, d.status())
 	}
 	r := t.runner

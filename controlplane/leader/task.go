@@ -25,6 +25,8 @@ type Task struct {
 	name string
 	// run runs until ctx is cancelled. It calls ready once it is healthy.
 	run func(ctx context.Context, ready func()) error
+	// unused is feature.LeaderTask.Unused.
+	unused func() bool
 
 	running atomic.Bool
 
@@ -122,7 +124,7 @@ func runningTasks(tasks []*Task) (names []string) {
 func NewTasks(features feature.List) (tasks []*Task) {
 	for _, f := range features {
 		for _, t := range f.LeaderTasks {
-			tasks = append(tasks, NewTask(t.Name, t.Run))
+			tasks = append(tasks, &Task{name: t.Name, run: t.Run, unused: t.Unused})
 		}
 	}
 	return tasks

@@ -232,7 +232,7 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 		Support:      func(m kubeversion.Minor) apisupport.Support { return apisupport.Support{Version: m} },
 		Snapshot:     func(context.Context) (string, error) { return "", nil },
 	})
-	p.backups = coordinator.Runs{Records: c.records, Operations: registry, ClusterID: c.ClusterID}
+	p.backups = coordinator.Runs{Records: c.records, Operations: registry, ClusterID: c.ClusterID, Destination: func() string { return "disk" }}
 	p.storage = cephpeer.ChangeStore{Records: c.records, Operations: registry, ClusterID: c.ClusterID, UpgradePlan: p.upgrades.PlanVersion}
 	registry.Sources = map[operation.Kind]operations.Source{
 		operation.StorageChange: p.storage.Unfinished,

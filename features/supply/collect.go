@@ -98,6 +98,13 @@ func (k *Replicator) Collect(ctx context.Context) error {
 	return nil
 }
 
+func (k *Replicator) keep() time.Duration {
+	if k.Keep == nil {
+		return 0
+	}
+	return k.Keep()
+}
+
 // idleCounters reads the counters. Those of a restored snapshot are dropped, because they miss every use since the snapshot
 // was taken. unrecorded reports that the store does not name this cluster as the one that counted.
 func (k *Replicator) idleCounters() (idle map[string]Idle, version records.Version, unrecorded bool, err error) {
@@ -117,8 +124,9 @@ func (k *Replicator) collectGarbage(ctx context.Context) error {
 	if err := k.catchUp(ctx, storeTimeout); err != nil {
 		return fmt.Errorf("read the supply's catalog: %w", err)
 	}
+	keep := k.keep()
 	catalog, err := k.Catalog()
-	if err != nil || len(catalog.Items) == 0 || k.Keep == 0 {
+	if err != nil || len(catalog.Items) == 0 || keep == 0 {
 		return err
 	}
 	needs := k.taggedArtifacts(catalog)
@@ -135,7 +143,7 @@ func (k *Replicator) collectGarbage(ctx context.Context) error {
 	var removed []string
 	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
 		changes := map[string]*Item{}
-		next, removed = advanceIdleCounters(c, previous, needs, int(k.Keep/time.Hour))
+		next, removed = advanceIdleCounters(c, previous, needs, int(keep/time.Hour))
 		for _, name := range removed {
 			changes[name] = nil
 		}

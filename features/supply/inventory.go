@@ -28,7 +28,7 @@ func (k *Replicator) inventory(ctx context.Context) (inventory.Inventory, error)
 		} else if i.IsPackage() {
 			item.Kind = inventory.Package
 		}
-		item.Expiring = k.Keep > 0 && !i.Kept && idle[key].Hours > 0 && idle[key].Serial == i.Serial
+		item.Expiring = k.keep() > 0 && !i.Kept && idle[key].Hours > 0 && idle[key].Serial == i.Serial
 		for d := range i.Blobs {
 			if _, ok := k.Shelf.Has(d); !ok {
 				item.Incomplete = true

@@ -10,7 +10,7 @@ import (
 
 func TestInventory_MarksExpiringItems(t *testing.T) {
 	peer := supplytest.Peers(t, 1, 1<<20)[0]
-	peer.Keep = 24 * time.Hour
+	peer.Keep = func() time.Duration { return 24 * time.Hour }
 	for _, name := range []string{"example.com/web:1", "example.com/web:2"} {
 		supplytest.Must(t, peer.Add(t.Context(), supplytest.NewImage(t, []byte(name)).Item(t, peer, name)))
 	}

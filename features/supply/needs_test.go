@@ -29,7 +29,7 @@ func newReplicator(t *testing.T, items ...Item) *Replicator {
 	s := store.New(store.Options{})
 	shelf, err := OpenBlobStore(t.TempDir(), 1<<20)
 	must(t, err)
-	k := &Replicator{Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Keep: 2 * time.Hour, Log: slog.New(slog.DiscardHandler),
+	k := &Replicator{Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Keep: func() time.Duration { return 2 * time.Hour }, Log: slog.New(slog.DiscardHandler),
 		Needs: func(context.Context) (Needs, error) { return nil, nil }, Others: func() ([]Peer, bool) { return nil, true }}
 	for n, i := range items {
 		i.Serial = int64(n + 1)

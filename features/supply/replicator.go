@@ -36,8 +36,8 @@ type Replicator struct {
 	Others func() (peers []Peer, voter bool)
 	// Needs returns the images and packages that are currently in use.
 	Needs func(context.Context) (Needs, error)
-	// Keep is how long unused items are retained. Zero disables garbage collection.
-	Keep time.Duration
+	// Keep returns how long unused items are retained. Zero or a nil function disables garbage collection.
+	Keep func() time.Duration
 	// ClusterID returns the ID of the cluster, which changes when a snapshot is restored. It may be nil.
 	ClusterID func() uint64
 	Log       *slog.Logger

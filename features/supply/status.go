@@ -145,8 +145,8 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 		if i.IsPackage() {
 			item.Kind = "package"
 		}
-		if counter := idle[name]; counter.Hours > 0 && counter.Serial == i.Serial && item.NeededBy == "" && s.UsersError == "" && k.Keep > 0 {
-			item.HoursLeft = max(1, int(k.Keep/time.Hour)-counter.Hours)
+		if counter := idle[name]; counter.Hours > 0 && counter.Serial == i.Serial && item.NeededBy == "" && s.UsersError == "" && k.keep() > 0 {
+			item.HoursLeft = max(1, int(k.keep()/time.Hour)-counter.Hours)
 		}
 		s.Items = append(s.Items, item)
 	}

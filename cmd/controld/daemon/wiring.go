@@ -54,8 +54,7 @@ import (
 
 func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
 	return snapshots.New(p, snapshot.Config{
-		Dir: p.Config.SnapshotDirectory, Interval: time.Duration(p.Config.SnapshotInterval), Keep: p.Config.SnapshotKeep,
-		Store: p.Store, Peer: p.Identity.ID, Destinations: snapshot.Destinations(&p.Config), Log: p.Log, Registerer: reg,
+		Dir: p.Config.SnapshotDirectory, Store: p.Store, Peer: p.Identity.ID, Log: p.Log, Registerer: reg,
 		UrgentPrefix: supply.RevokedKeysPrefix,
 		Verify: func(ctx context.Context, path string) (snapshot.Report, error) {
 			return snapshotkeys.Verify(ctx, p.Config, path, false, nil)

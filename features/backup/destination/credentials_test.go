@@ -2,6 +2,7 @@ package destination
 
 import (
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,8 +17,8 @@ func TestS3Client_RefusesAnAWSCredentialsFile(t *testing.T) {
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := newS3Client(snapshotapi.S3Config{Endpoint: "http://127.0.0.1", AccessKeyFile: file, SecretKeyFile: file}, "backupS3")
-		if err == nil || !strings.HasPrefix(err.Error(), "backupS3.accessKeyFile: ") || strings.Contains(err.Error(), "private") {
+		_, err := newS3Client(snapshotapi.S3Config{Endpoint: "http://127.0.0.1", AccessKeyFile: file, SecretKeyFile: file}, "backupS3", &http.Transport{})
+		if err == nil || !strings.HasPrefix(err.Error(), "backupS3.accessKeyFile ") || strings.Contains(err.Error(), "private") {
 			t.Errorf("got %v, want an error that names the setting and not the key", err)
 		}
 	}
@@ -36,6 +37,21 @@ func TestSecretsAreNotReadByEverybody(t *testing.T) {
 		got, err := readSecret("x", path)
 		if c.want == "" && (err != nil || got != "word") || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%q, %o: %q, %v", c.text, c.mode, got, err)
+		}
+	}
+}
+
+func TestReadKey_NamesTheSettingAndNotThePath(t *testing.T) {
+	dir := t.TempDir()
+	for name, content := range map[string]string{"empty": "\n", "lines": "a\nb\n"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"missing", "empty", "lines"} {
+		_, err := readKey("backupS3.secretKeyFile", filepath.Join(dir, name))
+		if err == nil || !strings.HasPrefix(err.Error(), "backupS3.secretKeyFile ") || strings.Contains(err.Error(), dir) {
+			t.Errorf("%s: got %v, want an error with the setting and without the path", name, err)
 		}
 	}
 }

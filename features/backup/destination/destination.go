@@ -16,20 +16,31 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
+// Name returns the place of the configured destination, or "" if there is none. New credentials do not change it.
+func Name(c peer.Config) string {
+	switch s3, ssh, dir := c.BackupS3, c.BackupSSH, c.BackupDirectory; {
+	case s3.Set():
+		endpoint, _, _ := strings.Cut(s3.Endpoint, "?") // The query may contain a signature.
+		return "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", s3.Bucket, s3.Prefix)
+	case ssh.Set():
+		return fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory)
+	case dir.Path != "":
+		return dir.Path + " on " + dir.Peer
+	}
+	return ""
+}
+
 // Open returns the configured destination, which connects on demand. It treats backupDirectory as a local directory.
 func Open(c peer.Config) (sitebackup.ObjectStore, error) {
 	switch s3, ssh := c.BackupS3, c.BackupSSH; {
 	case s3.Set():
-		endpoint, _, _ := strings.Cut(s3.Endpoint, "?") // The query may contain a signature.
-		description := "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", s3.Bucket, s3.Prefix)
 		const advice = "the bucket has no " + sitebackup.RootDir + " below that prefix: check backupS3.bucket and backupS3.prefix"
 		root := path.Join("/", s3.Prefix, sitebackup.RootDir)[1:] + "/"
-		return newStore(description, &s3Backend{config: s3, setting: "backupS3", root: root}).withEmptyAdvice(advice), nil
+		return newStore(Name(c), &s3Backend{config: s3, setting: "backupS3", root: root}).withEmptyAdvice(advice), nil
 	case ssh.Set():
 		files := &fileBackend{root: path.Join(ssh.Directory, sitebackup.RootDir), connector: newSFTPPool(ssh, "backupSSH")}
 		files.noParentAdvice = "the directory does not exist on the server: create it, or correct backupSSH.directory"
-		description := fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory)
-		return newStore(description, files).withEmptyAdvice("check backupSSH.directory"), nil
+		return newStore(Name(c), files).withEmptyAdvice("check backupSSH.directory"), nil
 	case c.BackupDirectory.Path != "":
 		return Directory(c.BackupDirectory.Path), nil
 	}
@@ -46,6 +57,6 @@ func Directory(dir string) sitebackup.ObjectStore {
 }
 
 // Remote returns the directory that another peer serves with Routes. It calls peer for each request.
-func Remote(description string, peer func() (hostapi.Target, error)) sitebackup.ObjectStore {
-	return newStore(description, remoteBackend(peer))
+func Remote(description, dir string, peer func() (hostapi.Target, error)) sitebackup.ObjectStore {
+	return newStore(description, remoteBackend{dir: dir, peer: peer})
 }

@@ -22,7 +22,7 @@ const (
 	partialPrefix = ".unfinished-"
 )
 
-var errNoDirectory = errors.New("the directory does not exist on the server: create it, or correct the path in controld.yaml")
+var errNoDirectory = errors.New("the directory does not exist on the server: create it, or correct snapshotSSH.directory")
 
 var errNoRoot = errors.New("the directory " + sitebackup.RootDir + " is missing: mount the disk, or run `controld backup init`")
 

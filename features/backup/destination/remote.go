@@ -12,12 +12,15 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// remoteBackend is the client of Routes. The function finds the peer.
-type remoteBackend func() (hostapi.Target, error)
+// remoteBackend is the client of Routes.
+type remoteBackend struct {
+	dir  string
+	peer func() (hostapi.Target, error)
+}
 
 // Send implements hostapi.Target.
 func (b remoteBackend) Send(route hostapi.Spec, r *http.Request) (response *http.Response, err error) {
-	target, err := b()
+	target, err := b.peer()
 	if err == nil {
 		response, err = target.Send(route, r)
 	}
@@ -46,7 +49,7 @@ func remoteError(err error) error {
 }
 
 func (b remoteBackend) put(ctx context.Context, name string, r *upload, size int64) error {
-	response, err := hostapi.Open(ctx, b, putRoute, objectRequest{Name: name, Length: size}, func(request *http.Request) {
+	response, err := hostapi.Open(ctx, b, putRoute, objectRequest{Directory: b.dir, Name: name, Length: size}, func(request *http.Request) {
 		request.Body, request.ContentLength = io.NopCloser(r), size
 	})
 	if err != nil {
@@ -56,7 +59,7 @@ func (b remoteBackend) put(ctx context.Context, name string, r *upload, size int
 }
 
 func (b remoteBackend) get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	response, err := hostapi.Open(ctx, b, getRoute, objectRequest{name, offset, length})
+	response, err := hostapi.Open(ctx, b, getRoute, objectRequest{Directory: b.dir, Name: name, Offset: offset, Length: length})
 	if err != nil {
 		return nil, remoteError(err)
 	}
@@ -64,12 +67,12 @@ func (b remoteBackend) get(ctx context.Context, name string, offset, length int6
 }
 
 func (b remoteBackend) stat(ctx context.Context, name string) (int64, error) {
-	object, err := hostapi.Call(ctx, b, statRoute, objectRequest{Name: name})
+	object, err := hostapi.Call(ctx, b, statRoute, objectRequest{Directory: b.dir, Name: name})
 	return object.Bytes, remoteError(err)
 }
 
 func (b remoteBackend) list(ctx context.Context, dir string, visit func(sitebackup.Object) error) error {
-	response, err := hostapi.Open(ctx, b, listRoute, objectRequest{Name: dir})
+	response, err := hostapi.Open(ctx, b, listRoute, objectRequest{Directory: b.dir, Name: dir})
 	if err != nil {
 		return err
 	}
@@ -91,11 +94,11 @@ func (b remoteBackend) list(ctx context.Context, dir string, visit func(siteback
 }
 
 func (b remoteBackend) delete(ctx context.Context, name string) error {
-	return remoteError(hostapi.Do(ctx, b, deleteRoute, objectRequest{Name: name}))
+	return remoteError(hostapi.Do(ctx, b, deleteRoute, objectRequest{Directory: b.dir, Name: name}))
 }
 
 func (b remoteBackend) removePartial(ctx context.Context) error {
-	return remoteError(hostapi.Do(ctx, b, removePartialRoute, objectRequest{}))
+	return remoteError(hostapi.Do(ctx, b, removePartialRoute, objectRequest{Directory: b.dir}))
 }
 
 func (remoteBackend) Close() error { return nil }

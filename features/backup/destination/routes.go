@@ -35,9 +35,11 @@ var routeErrors = hostapi.ErrorFormat{Status: func(err error) int {
 }}
 
 type objectRequest struct {
-	Name   string `query:"name"`
-	Offset int64  `query:"offset"`
-	Length int64  `query:"length"`
+	// Directory is the path that the caller expects, because the peers do not see a new setting at the same moment.
+	Directory string `query:"directory"`
+	Name      string `query:"name"`
+	Offset    int64  `query:"offset"`
+	Length    int64  `query:"length"`
 }
 
 // listEntry is one JSON line of a listing. The last line has no object.
@@ -54,51 +56,69 @@ func directoryRoute[Response any](method, name string) hostapi.Route[objectReque
 	})
 }
 
-// Routes serves a peer's directory to Remote. If local is nil, the routes refuse every request.
-func Routes(local sitebackup.ObjectStore) []hostapi.Handler {
-	s := directoryServer{local}
-	routes := []hostapi.Handler{
-		hostapi.HandleRaw(putRoute, streaming(putRoute, s.put)),
-		hostapi.HandleRaw(getRoute, streaming(getRoute, s.get)),
-		hostapi.HandleRaw(listRoute, streaming(listRoute, s.list)),
-		hostapi.Handle(statRoute, func(ctx context.Context, q objectRequest) (sitebackup.Object, error) { return local.Stat(ctx, q.Name) }),
-		hostapi.Handle(deleteRoute, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error { return local.Delete(ctx, q.Name) })),
-		hostapi.Handle(removePartialRoute, hostapi.NoResponse(func(ctx context.Context, _ objectRequest) error { return local.RemovePartial(ctx) })),
+// LocalFunc returns this peer's backup directory if it has the given path. A peer that runs 0.2.0 gives an empty path.
+type LocalFunc func(ctx context.Context, path string) (sitebackup.ObjectStore, error)
+
+// Routes serves a peer's directory to Remote.
+func Routes(local LocalFunc) []hostapi.Handler {
+	return []hostapi.Handler{
+		streaming(putRoute, local, servePut),
+		streaming(getRoute, local, serveGet),
+		streaming(listRoute, local, serveList),
+		hostapi.Handle(statRoute, func(ctx context.Context, q objectRequest) (sitebackup.Object, error) {
+			dir, err := local(ctx, q.Directory)
+			if err != nil {
+				return sitebackup.Object{}, err
+			}
+			return dir.Stat(ctx, q.Name)
+		}),
+		hostapi.Handle(deleteRoute, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
+			dir, err := local(ctx, q.Directory)
+			if err != nil {
+				return err
+			}
+			return dir.Delete(ctx, q.Name)
+		})),
+		hostapi.Handle(removePartialRoute, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
+			dir, err := local(ctx, q.Directory)
+			if err != nil {
+				return err
+			}
+			return dir.RemovePartial(ctx)
+		})),
 	}
-	if local == nil {
-		for i := range routes {
-			routes[i].Handler = http.HandlerFunc(refuse)
-		}
-	}
-	return routes
 }
 
-func refuse(w http.ResponseWriter, _ *http.Request) {
-	routeErrors.Write(w, errors.New("that peer has no backup directory: set the same backupDirectory in controld.yaml on all peers, and restart controld"))
-}
+// streamFunc serves a request that has a raw body or response.
+type streamFunc func(dir sitebackup.ObjectStore, w http.ResponseWriter, r *http.Request, q objectRequest) error
 
-// streaming decodes the request for a function that reads or writes a raw body, and reports its error.
-func streaming[Response any](route hostapi.Route[objectRequest, Response], serve func(http.ResponseWriter, *http.Request, objectRequest) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+// streaming decodes the request for serve, and reports its error.
+func streaming[Response any](route hostapi.Route[objectRequest, Response], local LocalFunc, serve streamFunc) hostapi.Handler {
+	handle := func(w http.ResponseWriter, r *http.Request) error {
 		q, err := route.Decode(r)
-		if err == nil {
-			err = serve(w, r, q)
-		}
 		if err != nil {
+			return err
+		}
+		dir, err := local(r.Context(), q.Directory)
+		if err != nil {
+			return err
+		}
+		return serve(dir, w, r, q)
+	}
+	return hostapi.HandleRaw(route, func(w http.ResponseWriter, r *http.Request) {
+		if err := handle(w, r); err != nil {
 			_, _ = io.Copy(io.Discard, r.Body) // A client that is still sending could miss the response.
 			route.Errors.Write(w, err)
 		}
-	}
+	})
 }
 
-type directoryServer struct{ local sitebackup.ObjectStore }
-
-func (s directoryServer) put(_ http.ResponseWriter, r *http.Request, q objectRequest) error {
-	return s.local.Put(r.Context(), q.Name, r.Body, q.Length)
+func servePut(dir sitebackup.ObjectStore, _ http.ResponseWriter, r *http.Request, q objectRequest) error {
+	return dir.Put(r.Context(), q.Name, r.Body, q.Length)
 }
 
-func (s directoryServer) get(w http.ResponseWriter, r *http.Request, q objectRequest) error {
-	body, err := s.local.Get(r.Context(), q.Name, q.Offset, q.Length)
+func serveGet(dir sitebackup.ObjectStore, w http.ResponseWriter, r *http.Request, q objectRequest) error {
+	body, err := dir.Get(r.Context(), q.Name, q.Offset, q.Length)
 	if err != nil {
 		return err
 	}
@@ -110,9 +130,9 @@ func (s directoryServer) get(w http.ResponseWriter, r *http.Request, q objectReq
 	return nil
 }
 
-func (s directoryServer) list(w http.ResponseWriter, r *http.Request, q objectRequest) error {
+func serveList(dir sitebackup.ObjectStore, w http.ResponseWriter, r *http.Request, q objectRequest) error {
 	lines, last := json.NewEncoder(w), listEntry{}
-	if err := s.local.List(r.Context(), q.Name, func(o sitebackup.Object) error { return lines.Encode(listEntry{Object: &o}) }); err != nil {
+	if err := dir.List(r.Context(), q.Name, func(o sitebackup.Object) error { return lines.Encode(listEntry{Object: &o}) }); err != nil {
 		last.Error, last.Status = err.Error(), routeErrors.Status(err)
 	}
 	_ = lines.Encode(last) // The client detects a missing last line.

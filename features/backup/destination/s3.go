@@ -29,9 +29,10 @@ type s3Backend struct {
 	// flat selects the behaviour of a Flat store.
 	flat bool
 
-	mu      sync.Mutex
-	client  *minio.Client
-	expires time.Time
+	mu        sync.Mutex
+	client    *minio.Client
+	transport *http.Transport
+	expires   time.Time
 }
 
 func (b *s3Backend) key(name string) string { return b.root + name }
@@ -40,7 +41,9 @@ func (b *s3Backend) connect() (_ *minio.Client, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.client == nil || time.Now().After(b.expires) {
-		b.client, err = newS3Client(b.config, b.setting)
+		b.disconnect()
+		b.transport = http.DefaultTransport.(*http.Transport).Clone()
+		b.client, err = newS3Client(b.config, b.setting, b.transport)
 		b.expires = time.Now().Add(s3ClientLifetime)
 	}
 	return b.client, err
@@ -174,6 +177,14 @@ func (b *s3Backend) removeAbandoned(ctx context.Context, abandoned AbandonedFunc
 func (b *s3Backend) Close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.client = nil
+	b.disconnect()
 	return nil
+}
+
+// disconnect closes the client's connections once their requests have ended. It requires b.mu.
+func (b *s3Backend) disconnect() {
+	if b.client != nil {
+		b.transport.CloseIdleConnections()
+	}
+	b.client = nil
 }

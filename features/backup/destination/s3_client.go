@@ -11,12 +11,11 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
-	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
-// newS3Client reads the credentials and returns a client. Errors name the configuration key setting.
-func newS3Client(c snapshotapi.S3Config, setting string) (*minio.Client, error) {
+// newS3Client reads the credentials and returns a client that uses tr. Errors name the configuration key setting.
+func newS3Client(c snapshotapi.S3Config, setting string, tr *http.Transport) (*minio.Client, error) {
 	u, err := url.Parse(c.Endpoint)
 	if err != nil {
 		return nil, err
@@ -29,17 +28,16 @@ func newS3Client(c snapshotapi.S3Config, setting string) (*minio.Client, error) 
 	if err != nil {
 		return nil, err
 	}
-	tr := http.DefaultTransport.(*http.Transport).Clone()
 	tr.MaxIdleConnsPerHost = 32
 	tr.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.CAFile != "" {
-		pem, err := inputlimit.File.ReadFile(c.CAFile)
+		pem, err := readFile(setting+".caFile", c.CAFile)
 		if err != nil {
-			return nil, fmt.Errorf("%s.caFile: %w", setting, err)
+			return nil, err
 		}
 		tr.TLSClientConfig.RootCAs = x509.NewCertPool()
 		if !tr.TLSClientConfig.RootCAs.AppendCertsFromPEM(textfile.NormalizeArmor(pem)) {
-			return nil, fmt.Errorf("%s.caFile: %s holds no certificate", setting, c.CAFile)
+			return nil, fmt.Errorf("%s.caFile holds no certificate", setting)
 		}
 	}
 	return minio.New(u.Host, &minio.Options{Creds: credentials.NewStaticV4(access, key, ""), Secure: u.Scheme == "https", Region: c.Region, Transport: tr})

@@ -25,7 +25,7 @@ func dialSFTP(ctx context.Context, c snapshotapi.SSHConfig, setting string) (_ *
 	}
 	key, err := ssh.ParsePrivateKey(textfile.NormalizeArmor([]byte(pem)))
 	if err != nil {
-		return nil, nil, fmt.Errorf("%s.keyFile: %s: %w", setting, c.KeyFile, err)
+		return nil, nil, fmt.Errorf("%s.keyFile: %w", setting, err)
 	}
 	host, _, _, _, err := ssh.ParseAuthorizedKey([]byte(c.HostKey))
 	if err != nil {

@@ -79,9 +79,9 @@ func open(t *testing.T, c peer.Config) sitebackup.ObjectStore {
 }
 
 func remote(t *testing.T, local sitebackup.ObjectStore) sitebackup.ObjectStore {
-	server := httptest.NewTLSServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(local)))
+	server := httptest.NewTLSServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(func(context.Context, string) (sitebackup.ObjectStore, error) { return local, nil })))
 	t.Cleanup(server.Close)
-	return destination.Remote("peer", func() (hostapi.Target, error) {
+	return destination.Remote("peer", "", func() (hostapi.Target, error) {
 		return hostapi.Endpoint{Client: server.Client(), URL: server.URL}, nil
 	})
 }
@@ -211,7 +211,7 @@ func (silentPeer) Send(_ hostapi.Spec, r *http.Request) (*http.Response, error) 
 
 func TestPut_TimeoutCountsOnlyTheDestinationsDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := destination.Remote("peer", func() (hostapi.Target, error) { return silentPeer{}, nil })
+		s := destination.Remote("peer", "", func() (hostapi.Target, error) { return silentPeer{}, nil })
 		r, w := io.Pipe()
 		start := time.Now()
 		time.AfterFunc(time.Hour, func() {

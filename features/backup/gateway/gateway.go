@@ -7,6 +7,7 @@ package gateway
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,7 +21,12 @@ import (
 
 // Gateway serves one destination. It is safe for concurrent use.
 type Gateway struct {
-	store   sitebackup.ObjectStore
+	store sitebackup.ObjectStore
+	*shared
+}
+
+// shared is what the gateways of successive destinations have in common.
+type shared struct {
 	limiter *rate.Limiter
 	// initializing makes the check for a repository's config atomic with the write that depends on it.
 	initializing sync.Mutex
@@ -37,13 +43,27 @@ type grant struct {
 	requests sync.WaitGroup
 }
 
-// New returns a gateway. All uploads and downloads share the limit bytesPerSecond, where 0 means no limit.
+// New returns a gateway with a limit as for SetLimit.
 func New(s sitebackup.ObjectStore, bytesPerSecond int64) *Gateway {
-	limit := rate.Inf
-	if bytesPerSecond > 0 {
-		limit = rate.Limit(bytesPerSecond)
+	return &Gateway{store: s, shared: &shared{limiter: rate.NewLimiter(limitAndBurst(bytesPerSecond))}}
+}
+
+// For returns a gateway to another destination. It shares the limit and the Route of g.
+func (g *Gateway) For(s sitebackup.ObjectStore) *Gateway { return &Gateway{store: s, shared: g.shared} }
+
+// SetLimit sets the limit that all uploads and downloads share, also the running ones. 0 means no limit.
+func (g *Gateway) SetLimit(bytesPerSecond int64) {
+	if limit, burst := limitAndBurst(bytesPerSecond); limit != g.limiter.Limit() {
+		g.limiter.SetLimit(limit)
+		g.limiter.SetBurst(burst)
 	}
-	return &Gateway{store: s, limiter: rate.NewLimiter(limit, max(chunkBytes, int(bytesPerSecond/10)))}
+}
+
+func limitAndBurst(bytesPerSecond int64) (rate.Limit, int) {
+	if bytesPerSecond <= 0 {
+		return rate.Inf, chunkBytes
+	}
+	return rate.Limit(bytesPerSecond), max(chunkBytes, int(bytesPerSecond/10))
 }
 
 // Handler serves one repository at "/", without authentication.
@@ -56,11 +76,18 @@ func (g *Gateway) Handler(repository string, a sitebackup.Access) http.Handler {
 
 // Grant lets a node use a repository through Route. Of overlapping grants, the newest with the most access applies.
 // revoke aborts the grant's requests and waits for them to end.
-func (g *Gateway) Grant(node, repository string, a sitebackup.Access) (revoke func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	added := &grant{repository: g.newRepository(repository, a), node: node, ctx: ctx}
+//
+// A request does not name its destination, so Grant fails while the node uses the same repository at another one.
+func (g *Gateway) Grant(node, repository string, a sitebackup.Access) (revoke func(), _ error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	for _, other := range g.grants {
+		if other.node == node && other.name == repository && other.gateway.store.String() != g.store.String() {
+			return nil, fmt.Errorf("node %s still uses this volume's backups at %s: try again when that job has ended", node, other.gateway.store)
+		}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	added := &grant{repository: g.newRepository(repository, a), node: node, ctx: ctx}
 	g.grants = append(g.grants, added)
 	return func() {
 		g.mu.Lock()
@@ -68,7 +95,7 @@ func (g *Gateway) Grant(node, repository string, a sitebackup.Access) (revoke fu
 		g.mu.Unlock()
 		cancel()
 		added.requests.Wait()
-	}
+	}, nil
 }
 
 // Route serves sitebackup.GatewayRoute. A node without a grant gets status 403.

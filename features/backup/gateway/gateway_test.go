@@ -44,6 +44,15 @@ func asNode(g *gateway.Gateway, node string) http.Handler {
 	})
 }
 
+func grant(t *testing.T, g *gateway.Gateway, node, repository string, a sitebackup.Access) (revoke func()) {
+	t.Helper()
+	revoke, err := g.Grant(node, repository, a)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return revoke
+}
+
 func TestHandler_Access(t *testing.T) {
 	for _, c := range []struct {
 		request, body string
@@ -116,7 +125,7 @@ func TestHandler_DetachedDiskIsUnavailable(t *testing.T) {
 func TestGrant_CoversOneNodeAndRepository(t *testing.T) {
 	g := gateway.New(destinationtest.Directory(t), 0)
 	node := asNode(g, "n1")
-	revokeBackup, revokeRestore := g.Grant("n1", "a", sitebackup.AppendOnly), g.Grant("n1", "a", sitebackup.ReadOnly)
+	revokeBackup, revokeRestore := grant(t, g, "n1", "a", sitebackup.AppendOnly), grant(t, g, "n1", "a", sitebackup.ReadOnly)
 	expect(t, node, 200, "POST /a/config", "x")
 	expect(t, node, 403, "GET /b/config", "")
 	expect(t, asNode(g, "n2"), 403, "GET /a/config", "")
@@ -137,7 +146,7 @@ func TestGrant_RevokeAbortsAStalledUpload(t *testing.T) {
 		t.Run(fmt.Sprint("http2=", http2), func(t *testing.T) {
 			s := destinationtest.Directory(t)
 			g := gateway.New(s, 0)
-			revoke := g.Grant("n1", "a", sitebackup.AppendOnly)
+			revoke := grant(t, g, "n1", "a", sitebackup.AppendOnly)
 			server := httptest.NewUnstartedServer(asNode(g, "n1"))
 			server.EnableHTTP2 = http2
 			server.StartTLS()
@@ -177,4 +186,33 @@ func TestGateway_SharesTheBandwidthLimit(t *testing.T) {
 			t.Errorf("4 MiB took %v, want 4s", got)
 		}
 	})
+}
+
+func TestSetLimit_AppliesToARunningTransfer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, content, start := gateway.New(nil, 0), strings.Repeat("x", 4<<20), time.Now()
+		g.SetLimit(1 << 20)
+		time.AfterFunc(time.Second, func() { g.SetLimit(0) })
+		expect(t, g.For(destinationtest.Directory(t)).Handler("a", sitebackup.AppendOnly), 200, "POST /data/"+id(content), content)
+		if got := time.Since(start).Round(time.Second); got != time.Second {
+			t.Errorf("4 MiB took %v, want 1s", got)
+		}
+	})
+}
+
+func TestGrant_KeepsItsDestination(t *testing.T) {
+	old := gateway.New(destinationtest.Directory(t), 0)
+	next, node := old.For(destinationtest.Directory(t)), asNode(old, "n1")
+	revoke := grant(t, old, "n1", "a", sitebackup.AppendOnly)
+	defer grant(t, next, "n1", "b", sitebackup.AppendOnly)()
+	expect(t, node, 200, "POST /a/config", "x")
+	expect(t, node, 200, "POST /b/config", "x")
+	expect(t, old.Handler("a", sitebackup.ReadOnly), 200, "GET /config", "")
+	expect(t, old.Handler("b", sitebackup.ReadOnly), 404, "GET /config", "")
+	if _, err := next.Grant("n1", "a", sitebackup.AppendOnly); err == nil {
+		t.Error("got a grant for one repository at two destinations, want an error")
+	}
+	revoke()
+	defer grant(t, next, "n1", "a", sitebackup.AppendOnly)()
+	expect(t, node, 404, "GET /a/config", "")
 }

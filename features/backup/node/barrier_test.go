@@ -28,7 +28,7 @@ func TestJobs_RunTheirHooksBetweenBarriers(t *testing.T) {
 			n, rounds := startNode(t), 0
 			n.addPod("a", c.pre, "unlock")
 			n.views["raw"] = blockView(t, []byte("data"))
-			defer n.gateway.Grant("n1", "pvc-raw-1", sitebackup.AppendOnly)()
+			defer n.grant(t, "pvc-raw-1", sitebackup.AppendOnly)()
 			n.barrier = hostapi.Handle(sitebackup.BarrierRoute, func(context.Context, sitebackup.BarrierRequest) (sitebackup.BarrierResult, error) {
 				n.record("wait")
 				if rounds++; rounds == c.failingRound {

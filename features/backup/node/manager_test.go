@@ -114,7 +114,7 @@ func TestJobs_BackUpAndRestoreThroughTheGateway(t *testing.T) {
 	must(t, os.WriteFile(n.views["live"].Path+"/dump", dump, 0o600))
 	job := backupOf("unreadable", "raw", "live")
 	job.Backup.Volumes[1].Init, job.Backup.Volumes[2].Init = true, true
-	revokeRaw, revokeLive := n.gateway.Grant("n1", "pvc-raw-1", sitebackup.AppendOnly), n.gateway.Grant("n1", "pvc-live-1", sitebackup.AppendOnly)
+	revokeRaw, revokeLive := n.grant(t, "pvc-raw-1", sitebackup.AppendOnly), n.grant(t, "pvc-live-1", sitebackup.AppendOnly)
 	last := n.run(t.Context(), job)
 	revokeRaw()
 	revokeLive()
@@ -131,7 +131,7 @@ func TestJobs_BackUpAndRestoreThroughTheGateway(t *testing.T) {
 	}
 
 	restoreTo := func(view sitebackup.View, data sitebackup.Data, block bool) sitebackup.JobEvent {
-		defer n.gateway.Grant("n1", data.Repository, sitebackup.ReadOnly)()
+		defer n.grant(t, data.Repository, sitebackup.ReadOnly)()
 		n.views["new"] = view
 		return n.run(t.Context(), sitebackup.Job{Restore: &sitebackup.RestoreJob{Handle: "new", Block: block, Data: data, Password: "password"}})
 	}
@@ -262,4 +262,13 @@ func TestWarnings_FailedRelease(t *testing.T) {
 	n.addPod("a", "", "fail")
 	wantText(t, n.run(t.Context(), backupOf("raw")).Error, "the post hook of pod shop/a failed")
 	wantText(t, fmt.Sprint(n.manager.Feature().Warnings()), "cannot unmount")
+}
+
+// grant lets the node use a repository.
+func (n *testNode) grant(t *testing.T, repository string, a sitebackup.Access) (revoke func()) {
+	revoke, err := n.gateway.Grant("n1", repository, a)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return revoke
 }

@@ -105,7 +105,7 @@ func (r *changingRuntime) drawPods(t *rapid.T) (hooks []string) {
 // The runtime and the driver are simulated. The job, its hooks, restic and the gateway are real.
 func TestProperty_VolumeIsSavedWhateverItsPodsDo(t *testing.T) {
 	n, view := startNode(t), blockView(t, []byte("data"))
-	defer n.gateway.Grant("n1", "pvc-raw-1", sitebackup.AppendOnly)()
+	defer n.grant(t, "pvc-raw-1", sitebackup.AppendOnly)()
 	initialized := false
 	property.Check(t, 12, func(rt *rapid.T) {
 		r := &changingRuntime{fakeHost: newFakeHost(t), containers: map[string]bool{}}

@@ -22,7 +22,7 @@ func (n *testNode) saveImage(t *testing.T, view sitebackup.View) sitebackup.Data
 	n.views["raw"] = view
 	job := backupOf("raw")
 	job.Backup.Volumes[0].Init = true
-	t.Cleanup(n.gateway.Grant("n1", "pvc-raw-1", sitebackup.AppendOnly))
+	t.Cleanup(n.grant(t, "pvc-raw-1", sitebackup.AppendOnly))
 	last := n.run(t.Context(), job)
 	if len(last.Results) != 1 || last.Results[0].Outcome != sitebackup.Saved {
 		t.Fatalf("got %+v, want the volume saved", last)

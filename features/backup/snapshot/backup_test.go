@@ -234,8 +234,8 @@ func TestSchedule(t *testing.T) {
 		far := &place{have: map[string]bool{}}
 		var ready, leads atomic.Bool
 		s, err := New(Config{
-			Log: slog.New(slog.DiscardHandler), Dir: dir, Interval: time.Hour, Keep: 3, Store: sample(t, 1), Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} },
-			Ready: ready.Load, Uploads: leads.Load, Destinations: []Destination{far}, Registerer: reg,
+			Log: slog.New(slog.DiscardHandler), Dir: dir, Settings: fixed(time.Hour, 3, far), Store: sample(t, 1), Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} },
+			Ready: ready.Load, Uploads: leads.Load, Registerer: reg,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -298,7 +298,7 @@ func TestSchedule(t *testing.T) {
 
 func TestNoneOnAScheduleThatIsOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: filepath.Join(t.TempDir(), "x"), Keep: 1, Store: sample(t, 0), Origin: func() etcddb.Origin { return etcddb.Origin{} },
+		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: filepath.Join(t.TempDir(), "x"), Settings: fixed(0, 1), Store: sample(t, 0), Origin: func() etcddb.Origin { return etcddb.Origin{} },
 			Ready: func() bool { return true }, Uploads: func() bool { return true }})
 		if err != nil {
 			t.Fatal(err)

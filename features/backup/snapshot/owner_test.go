@@ -31,14 +31,14 @@ func writeLegacySnapshot(t *testing.T, dir string, s *store.Store, kind snapshot
 // runScheduleOnce takes one scheduled snapshot for a cluster and uploads it.
 func runScheduleOnce(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, places ...Destination) {
 	t.Helper()
-	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: ClusterName(cluster), Interval: time.Hour, Keep: keep, Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
-		Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: places})
+	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: ClusterName(cluster), Settings: fixed(time.Hour, keep, places...), Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
+		Ready: func() bool { return true }, Uploads: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	b.once()
 	for _, d := range places {
-		if err := b.upload(t.Context(), d, <-b.places[d.Name()].next); err != nil {
+		if err := b.upload(t.Context(), b.placeOf(d), <-b.placeOf(d).next); err != nil {
 			t.Error(err)
 		}
 	}
@@ -54,7 +54,7 @@ func runScheduleOnce(t *testing.T, dir string, cluster uint64, keep int, s *stor
 func TestStatus_NoForeignSnapshotsWhileClusterIDUnknown(t *testing.T) {
 	dir, cluster := t.TempDir(), uint64(0xa1)
 	s := sample(t, 3)
-	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: time.Hour, Keep: 3, Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
+	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Settings: fixed(time.Hour, 3), Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
 		Ready: func() bool { return true }, Uploads: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)

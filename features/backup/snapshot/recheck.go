@@ -33,29 +33,37 @@ func (s *Schedule) recheckLoop(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		if time.Since(s.began) < firstRecheckDelay {
+		settings := s.currentSettings()
+		if settings.Interval <= 0 || time.Since(s.began) < firstRecheckDelay {
 			continue
 		}
-		s.verifyNewestIfDue(ctx, Local, func(context.Context) ([]snapshotapi.File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
+		s.verifyNewestIfDue(ctx, s.local, func(context.Context) ([]snapshotapi.File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
 			return filepath.Join(s.cfg.Dir, name), func() {}, nil
 		})
-		for _, d := range s.cfg.Destinations {
+		for _, p := range settings.remotes {
 			if s.cfg.Uploads() {
-				s.verifyNewestIfDue(ctx, d.Name(), func(ctx context.Context) ([]snapshotapi.File, error) {
-					all, err := d.List(ctx)
-					s.owners.ResolveAt(ctx, d, all)
-					return all, err
-				}, func(ctx context.Context, name string) (string, func(), error) { return s.download(ctx, d, name) })
+				s.verifyRemoteIfDue(ctx, p)
 			}
 		}
 	}
 }
 
+func (s *Schedule) verifyRemoteIfDue(ctx context.Context, p *placed) {
+	ctx, cancel := p.whileConfigured(ctx)
+	defer cancel()
+	s.verifyNewestIfDue(ctx, p, func(ctx context.Context) ([]snapshotapi.File, error) {
+		all, err := p.destination.List(ctx)
+		p.owners.ResolveAt(ctx, p.destination, all)
+		return all, err
+	}, func(ctx context.Context, name string) (string, func(), error) {
+		return s.download(ctx, p.destination, name)
+	})
+}
+
 // verifyNewestIfDue verifies the newest snapshot at a location if a check is due. list returns the snapshots there, and get
 // provides one as a local file.
-func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list func(context.Context) ([]snapshotapi.File, error), get func(ctx context.Context, name string) (string, func(), error)) {
+func (s *Schedule) verifyNewestIfDue(ctx context.Context, p *placed, list func(context.Context) ([]snapshotapi.File, error), get func(ctx context.Context, name string) (string, func(), error)) {
 	s.mu.Lock()
-	p := s.places[location]
 	due := p.checked.IsZero() || time.Since(p.checked) >= p.recheck
 	s.mu.Unlock()
 	if !due {
@@ -63,7 +71,7 @@ func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list 
 	}
 	newest := func() (string, error) {
 		all, err := list(ctx)
-		own := slices.DeleteFunc(filterByCluster(s.cluster(), all), func(f snapshotapi.File) bool { return f.Kind != snapshotapi.Auto })
+		own := s.scheduled(all)
 		if len(own) == 0 {
 			return "", err
 		}
@@ -89,18 +97,21 @@ func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list 
 	delay, good := recheckInterval, 1.0
 	if err != nil {
 		c.Error, delay, good = err.Error(), recheckRetryDelay, 0
-		s.cfg.Log.Error("a snapshot could not be read back", "place", location, "name", name, "error", err)
+		s.cfg.Log.Error("a snapshot could not be read back", "place", p.Place, "name", name, "error", err)
 	} else {
 		if c.Unreadable > 0 {
 			delay = recheckRetryDelay // a KMS plugin may have been down
 		}
-		s.cfg.Log.Info("a snapshot was read back", "place", location, "name", name, "keys", c.Keys, "unreadable", c.Unreadable, "took", time.Since(began))
+		s.cfg.Log.Info("a snapshot was read back", "place", p.Place, "name", name, "keys", c.Keys, "unreadable", c.Unreadable, "took", time.Since(began))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if p.isRetired() {
+		return
+	}
 	p.Check, p.checked, p.recheck = &c, time.Now(), delay
-	s.metrics.checked.WithLabelValues(location).Set(float64(c.At.Unix()))
-	s.metrics.good.WithLabelValues(location).Set(good)
+	s.metrics.checked.WithLabelValues(p.Place).Set(float64(c.At.Unix()))
+	s.metrics.good.WithLabelValues(p.Place).Set(good)
 }
 
 // fetchAndVerify fetches the snapshot named in c and fills in the result of verifying it.

@@ -15,17 +15,21 @@ import (
 // remote is a Destination in an object store. Each call opens the store again, so changed credentials take effect at once.
 type remote struct {
 	name string
-	open func() destination.Flat
+	s3   snapshotapi.S3Config
+	ssh  snapshotapi.SSHConfig
 }
 
 // NewS3 returns the destination "s3". The configuration must be valid.
-func NewS3(c snapshotapi.S3Config) Destination {
-	return remote{"s3", func() destination.Flat { return destination.FlatS3(c, "snapshotS3") }}
-}
+func NewS3(c snapshotapi.S3Config) Destination { return remote{name: "s3", s3: c} }
 
 // NewSSH returns the destination "ssh". The configuration must be valid.
-func NewSSH(c snapshotapi.SSHConfig) Destination {
-	return remote{"ssh", func() destination.Flat { return destination.FlatSFTP(c, "snapshotSSH") }}
+func NewSSH(c snapshotapi.SSHConfig) Destination { return remote{name: "ssh", ssh: c} }
+
+func (r remote) open() destination.Flat {
+	if r.s3.Set() {
+		return destination.FlatS3(r.s3, "snapshotS3")
+	}
+	return destination.FlatSFTP(r.ssh, "snapshotSSH")
 }
 
 func (r remote) Name() string { return r.name }

@@ -28,12 +28,12 @@ const (
 	retryAfter = 5 * time.Minute
 )
 
-// Config says what a Schedule does. All fields but Peer, UrgentPrefix, Destinations, Verify,
+// Config says what a Schedule does. All fields but Peer, UrgentPrefix, Verify,
 // Clock, Log and Registerer are required.
 type Config struct {
-	Dir      string
-	Interval time.Duration // 0 takes none by itself
-	Keep     int           // of the schedule, at each place
+	Dir string
+	// Settings returns the current settings, and a channel that is closed at their next change.
+	Settings func() (Settings, <-chan struct{})
 	Store    *store.Store
 	// Peer tells this peer from others that keep theirs in the same directory, by NFS.
 	Peer string
@@ -45,8 +45,7 @@ type Config struct {
 	// UrgentPrefix covers the keys whose changes must not wait for the interval, because the loss of all peers would undo them.
 	UrgentPrefix string
 	// Uploads tells whether this peer copies to the destinations.
-	Uploads      func() bool
-	Destinations []Destination
+	Uploads func() bool
 	// Verify reads the snapshot in a file as a restore would, see Verify of the package; nil
 	// where none is read back by itself.
 	Verify func(ctx context.Context, path string) (Report, error)
@@ -57,29 +56,21 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// placed is what a schedule knows of a place.
-type placed struct {
-	snapshotapi.PlaceStatus
-	stored time.Time             // the last time that one was, by the clock of the process
-	left   []snapshotapi.File    // of the cluster, at another machine, after the last copy
-	next   chan snapshotapi.File // the newest one that is to be copied there
-
-	checked time.Time     // when one was read back, by the clock of the process
-	recheck time.Duration // how long after it the next is
-}
-
 // Schedule takes snapshots.
 type Schedule struct {
 	cfg     Config
 	dir     directory
-	owners  *Owners
 	began   time.Time
 	metrics metrics
 
 	saving sync.Mutex // held while a snapshot is written
 	mu     sync.Mutex
 	rhythm snapshotTimer
-	places map[string]*placed
+	local  *placed
+	// remotes has the current destinations. Only currentSettings replaces it.
+	remotes []*placed
+	// intervalSince is when the interval got its value.
+	intervalSince time.Time
 }
 
 type metrics struct {
@@ -100,8 +91,7 @@ func New(c Config) (*Schedule, error) {
 		c.Clock = time.Now
 	}
 	label := []string{"place"}
-	owners := &Owners{}
-	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: snapshotTimer{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: snapshotapi.PlaceStatus{Place: Local}}}, metrics: metrics{
+	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: &Owners{}}, began: time.Now(), local: &placed{PlaceStatus: snapshotapi.PlaceStatus{Place: Local}}, metrics: metrics{
 		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
 		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
 		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
@@ -109,12 +99,8 @@ func New(c Config) (*Schedule, error) {
 		good:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_check_success", Help: "Whether the last verified snapshot at a location can be restored: 1 or 0."}, label),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "controld_snapshot_failures_total", Help: "Snapshots that could not be stored at a location."}, label),
 	}}
-	for _, d := range c.Destinations {
-		s.places[d.Name()] = &placed{PlaceStatus: snapshotapi.PlaceStatus{Place: d.Name()}, next: make(chan snapshotapi.File, 1)}
-	}
-	for place := range s.places {
-		s.metrics.failures.WithLabelValues(place)
-	}
+	s.metrics.failures.WithLabelValues(Local)
+	s.currentSettings()
 	if c.Registerer != nil {
 		for _, m := range []prometheus.Collector{s.metrics.last, s.metrics.bytes, s.metrics.took, s.metrics.failures, s.metrics.checked, s.metrics.good} {
 			if err := c.Registerer.Register(m); err != nil {
@@ -128,27 +114,34 @@ func New(c Config) (*Schedule, error) {
 // Run takes snapshots until ctx ends. The first comes as soon as Ready says so, unless
 // the directory has one that is young enough.
 func (s *Schedule) Run(ctx context.Context) error {
-	if s.cfg.Interval <= 0 {
-		<-ctx.Done()
-		return nil
-	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, d := range s.cfg.Destinations {
-		wg.Go(func() { s.uploadLoop(ctx, d) })
-	}
 	if s.cfg.Verify != nil {
 		wg.Go(func() { s.recheckLoop(ctx) })
 	}
 	t := time.NewTicker(lookEvery)
 	defer t.Stop()
-	for {
-		if s.cfg.Ready() && !neverWritten(s.cfg.Store) && s.due() {
+	var uploading []*placed
+	for isStart := true; ; isStart = false {
+		settings := s.currentSettings()
+		isOn := settings.Interval > 0
+		for _, p := range settings.remotes {
+			if slices.Contains(uploading, p) {
+				continue
+			}
+			if isOn && !isStart {
+				s.enqueueNewest(p)
+			}
+			wg.Go(func() { s.uploadLoop(ctx, p) })
+		}
+		uploading = settings.remotes
+		if isOn && s.cfg.Ready() && !neverWritten(s.cfg.Store) && s.due() {
 			s.once()
 		}
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-settings.changed:
 		case <-t.C:
 		}
 	}
@@ -202,7 +195,7 @@ func (s *Schedule) once() {
 		s.cfg.Log.Error("a snapshot could not be taken", "error", err)
 		return
 	}
-	if err := s.dir.prune(s.cluster(), s.cfg.Keep, f); err != nil {
+	if err := s.dir.prune(s.cluster(), s.currentSettings().Keep, f); err != nil {
 		s.cfg.Log.Warn("old snapshots could not be deleted", "error", err)
 	}
 	if s.cfg.Uploads() {
@@ -220,10 +213,10 @@ func (s *Schedule) Save(kind snapshotapi.Kind) (snapshotapi.File, error) {
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
 	f, err := s.dir.save(kind, s.cfg.Store, o)
 	if err != nil {
-		s.failed(Local, err)
+		s.failed(s.local, err)
 		return f, err
 	}
-	s.stored(Local, f, time.Since(began))
+	s.stored(s.local, f, time.Since(began))
 	s.cfg.Log.Info("snapshot taken", "name", f.Name, "bytes", f.Bytes, "took", time.Since(began))
 	return f, nil
 }
@@ -247,31 +240,36 @@ func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (snapshotapi.F
 }
 
 // failed remembers why the last attempt at a place failed.
-func (s *Schedule) failed(place string, err error) {
+func (s *Schedule) failed(p *placed, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.places[place].Error = err.Error()
-	s.metrics.failures.WithLabelValues(place).Inc()
+	if p.isRetired() {
+		return
+	}
+	p.Error = err.Error()
+	s.metrics.failures.WithLabelValues(p.Place).Inc()
 }
 
 // stored remembers what was stored at a place.
-func (s *Schedule) stored(place string, f snapshotapi.File, took time.Duration) {
+func (s *Schedule) stored(p *placed, f snapshotapi.File, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := s.places[place]
+	if p.isRetired() {
+		return
+	}
 	p.stored, p.Error = time.Now(), ""
-	if place == Local && f.Kind == snapshotapi.Auto {
+	if p == s.local && f.Kind == snapshotapi.Auto {
 		s.rhythm.recordSnapshot(p.stored, f.Name)
 	}
 	p.Newest, p.Revision = f.Taken, f.Revision
-	s.metrics.last.WithLabelValues(place).Set(float64(f.Taken.Unix()))
-	s.metrics.bytes.WithLabelValues(place).Set(float64(f.Bytes))
-	s.metrics.took.WithLabelValues(place).Set(took.Seconds())
+	s.metrics.last.WithLabelValues(p.Place).Set(float64(f.Taken.Unix()))
+	s.metrics.bytes.WithLabelValues(p.Place).Set(float64(f.Bytes))
+	s.metrics.took.WithLabelValues(p.Place).Set(took.Seconds())
 }
 
 // Status returns how the snapshots are, the directory first.
 func (s *Schedule) Status() []snapshotapi.PlaceStatus {
-	host := s.cfg.Clock()
+	settings, host := s.currentSettings(), s.cfg.Clock()
 	all, err := s.dir.list()
 	own := all // a peer that has lost its store does not know whose they are until a leader tells it
 	if c := s.cluster(); c != "" {
@@ -280,14 +278,14 @@ func (s *Schedule) Status() []snapshotapi.PlaceStatus {
 	slices.SortFunc(own, latestFirst)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Before a peer has run for long, nobody can be late but it.
+	// Nothing is late before the peer has run with this interval for long enough.
 	late := func(stored time.Time) bool {
-		if stored.Before(s.began) {
-			stored = s.began
+		if stored.Before(s.intervalSince) {
+			stored = s.intervalSince
 		}
-		return s.cfg.Interval > 0 && time.Since(stored) > 2*s.cfg.Interval+retryAfter
+		return settings.Interval > 0 && time.Since(stored) > 2*settings.Interval+retryAfter
 	}
-	local := s.places[Local].PlaceStatus
+	local := s.local.PlaceStatus
 	local.Count, local.Others = len(own), len(all)-len(own)
 	if err != nil {
 		local.Error = err.Error()
@@ -297,8 +295,7 @@ func (s *Schedule) Status() []snapshotapi.PlaceStatus {
 	}
 	local.Late, local.Ahead = late(s.rhythm.lastSnapshot), ahead(host, own)
 	out := []snapshotapi.PlaceStatus{local}
-	for _, d := range s.cfg.Destinations {
-		p := s.places[d.Name()]
+	for _, p := range s.remotes {
 		st := p.PlaceStatus
 		if s.cfg.Uploads() {
 			// Another peer may have led until now: only what failed here is known for sure.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
@@ -23,41 +24,59 @@ const (
 // errNotLeader cancels a transfer when this peer loses the leadership. The new leader uploads its own snapshots.
 var errNotLeader = errors.New("another peer is now the leader")
 
-// enqueueUpload queues a snapshot for every destination, replacing any snapshot that is still queued.
+// enqueueUpload queues a snapshot for every destination.
 func (s *Schedule) enqueueUpload(f snapshotapi.File) {
-	for _, d := range s.cfg.Destinations {
-		next := s.places[d.Name()].next
-		select {
-		case <-next:
-		default:
-		}
-		next <- f // This never blocks, because there is no other sender.
+	for _, p := range s.currentSettings().remotes {
+		p.enqueue(f)
 	}
 }
 
-// uploadLoop uploads queued snapshots to a destination until ctx ends.
-func (s *Schedule) uploadLoop(ctx context.Context, d Destination) {
-	next := s.places[d.Name()].next
+// enqueueNewest queues the newest scheduled snapshot for a new destination, so that a wrong setting shows at once.
+func (s *Schedule) enqueueNewest(p *placed) {
+	all, _ := s.dir.list() // The status reports the error.
+	if own := s.scheduled(all); len(own) > 0 && s.cfg.Uploads() {
+		p.enqueue(slices.MinFunc(own, latestFirst))
+	}
+}
+
+// scheduled returns the snapshots that this cluster's schedule has taken.
+func (s *Schedule) scheduled(all []snapshotapi.File) []snapshotapi.File {
+	return slices.DeleteFunc(filterByCluster(s.cluster(), all), func(f snapshotapi.File) bool { return f.Kind != snapshotapi.Auto })
+}
+
+// enqueue replaces the snapshot that is queued.
+func (p *placed) enqueue(f snapshotapi.File) {
+	select {
+	case <-p.next:
+	default:
+	}
+	p.next <- f // This never blocks, because there is no other sender.
+}
+
+// uploadLoop uploads queued snapshots to a destination until it is retired or ctx ends.
+func (s *Schedule) uploadLoop(ctx context.Context, p *placed) {
+	ctx, cancel := p.whileConfigured(ctx)
+	defer cancel()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case f := <-next:
-			s.uploadWithRetry(ctx, d, f)
+		case f := <-p.next:
+			s.uploadWithRetry(ctx, p, f)
 		}
 	}
 }
 
 // uploadWithRetry uploads a snapshot and retries with exponential backoff. A retry uses a newer snapshot if one is
 // queued.
-func (s *Schedule) uploadWithRetry(ctx context.Context, d Destination, f snapshotapi.File) {
+func (s *Schedule) uploadWithRetry(ctx context.Context, p *placed, f snapshotapi.File) {
 	pause := initialBackoff
 	for try := 1; ; try++ {
-		err := s.upload(ctx, d, f)
+		err := s.upload(ctx, p, f)
 		if err == nil || ctx.Err() != nil || errors.Is(err, errNotLeader) {
 			return
 		}
-		s.cfg.Log.Error("a snapshot could not be copied", "place", d.Name(), "name", f.Name, "try", try, "of", maxUploadAttempts, "error", err)
+		s.cfg.Log.Error("a snapshot could not be copied", "place", p.Place, "name", f.Name, "try", try, "of", maxUploadAttempts, "error", err)
 		if try == maxUploadAttempts {
 			return
 		}
@@ -68,7 +87,7 @@ func (s *Schedule) uploadWithRetry(ctx context.Context, d Destination, f snapsho
 		}
 		pause *= 2
 		select {
-		case f = <-s.places[d.Name()].next:
+		case f = <-p.next:
 		default:
 		}
 		if !s.cfg.Uploads() {
@@ -78,12 +97,12 @@ func (s *Schedule) uploadWithRetry(ctx context.Context, d Destination, f snapsho
 }
 
 // upload copies a snapshot to a destination and prunes old snapshots there. It returns only errors of the copy.
-func (s *Schedule) upload(ctx context.Context, d Destination, f snapshotapi.File) error {
-	began := time.Now()
+func (s *Schedule) upload(ctx context.Context, p *placed, f snapshotapi.File) error {
+	d, began := p.destination, time.Now()
 	cluster := s.cluster()
 	// Remove interrupted uploads first, because they may be filling the destination's disk.
 	if err := s.withWatchdog(ctx, func(ctx context.Context, _ func()) error { return d.Sweep(ctx, cluster, time.Time{}) }); err != nil {
-		s.cfg.Log.Warn("cannot remove interrupted uploads", "place", d.Name(), "error", err)
+		s.cfg.Log.Warn("cannot remove interrupted uploads", "place", p.Place, "error", err)
 	}
 	err := s.withWatchdog(ctx, func(ctx context.Context, progress func()) error {
 		return d.Put(ctx, filepath.Join(s.cfg.Dir, f.Name), progress)
@@ -92,20 +111,24 @@ func (s *Schedule) upload(ctx context.Context, d Destination, f snapshotapi.File
 		return err
 	}
 	if err != nil {
-		s.failed(d.Name(), err)
+		s.failed(p, err)
 		return err
 	}
-	s.stored(d.Name(), f, time.Since(began))
+	s.stored(p, f, time.Since(began))
+	settings := s.currentSettings()
+	if p.isRetired() { // The new value of Keep is not meant for this destination.
+		return nil
+	}
 	err = s.withWatchdog(ctx, func(ctx context.Context, _ func()) error {
-		left, err := pruneAt(ctx, d, s.owners, cluster, s.cfg.Keep, f.Name)
+		left, err := pruneAt(ctx, d, &p.owners, cluster, settings.Keep, f.Name)
 		s.mu.Lock()
-		s.places[d.Name()].left = left
+		p.left = left
 		s.mu.Unlock()
 		return err
 	})
-	if err != nil && !errors.Is(err, errNotLeader) {
-		s.failed(d.Name(), err)
-		s.cfg.Log.Error("old copies of snapshots could not be deleted", "place", d.Name(), "error", err)
+	if err != nil && !errors.Is(err, errNotLeader) && !p.isRetired() {
+		s.failed(p, err)
+		s.cfg.Log.Error("old copies of snapshots could not be deleted", "place", p.Place, "error", err)
 	}
 	return nil
 }

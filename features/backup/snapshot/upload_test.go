@@ -23,8 +23,8 @@ import (
 // scheduleWithSnapshot returns a Schedule that uploads to d, and a snapshot that it has saved.
 func scheduleWithSnapshot(t *testing.T, d Destination, keys int) (*Schedule, snapshotapi.File) {
 	t.Helper()
-	s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Interval: time.Hour, Keep: 3, Store: sample(t, keys),
-		Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: []Destination{d}})
+	s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Settings: fixed(time.Hour, 3, d), Store: sample(t, keys),
+		Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestUpload_RemovesPartialSFTPFiles(t *testing.T) {
 			}
 			breakAfter.Store(f.Bytes / 2)
 			for range 3 {
-				if err := s.upload(t.Context(), s.cfg.Destinations[0], f); err == nil {
+				if err := s.upload(t.Context(), s.remotes[0], f); err == nil {
 					t.Fatal("got no error from a broken connection, want an error")
 				}
 				if left := unfinished(); len(left) > 3 {
@@ -76,7 +76,7 @@ func TestUpload_RemovesPartialSFTPFiles(t *testing.T) {
 			}
 			breakAfter.Store(0)
 			for range 2 { // The second upload replaces the first.
-				if err := s.upload(t.Context(), s.cfg.Destinations[0], f); err != nil {
+				if err := s.upload(t.Context(), s.remotes[0], f); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -115,7 +115,7 @@ func TestUpload_RemovesAbandonedS3Parts(t *testing.T) {
 		}
 		return out
 	}
-	if err := s.upload(t.Context(), d, f); err != nil {
+	if err := s.upload(t.Context(), s.placeOf(d), f); err != nil {
 		t.Fatal(err)
 	}
 	if got := left(); !sameNames(got, []string{theirs, "film.mkv"}) {
@@ -169,7 +169,7 @@ func TestUpload_BoundedRetries(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := &failingDestination{place: place{have: map[string]bool{}}, hang: hang}
 			s, f := scheduleWithSnapshot(t, h, 1)
-			s.uploadWithRetry(t.Context(), h, f)
+			s.uploadWithRetry(t.Context(), s.placeOf(h), f)
 			if len(h.putTimes) != maxUploadAttempts {
 				t.Fatalf("hang=%t: got %d attempts, want maxUploadAttempts", hang, len(h.putTimes))
 			}
@@ -193,7 +193,7 @@ func TestUpload_CanceledOnLeaderChange(t *testing.T) {
 		var isDeposed atomic.Bool
 		s.cfg.Uploads = func() bool { return !isDeposed.Load() }
 		done := make(chan error)
-		go func() { done <- s.upload(t.Context(), h, f) }()
+		go func() { done <- s.upload(t.Context(), s.placeOf(h), f) }()
 		synctest.Wait()
 		isDeposed.Store(true)
 		began := time.Now()

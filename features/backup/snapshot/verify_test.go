@@ -124,8 +124,8 @@ func TestSchedule_WeeklyVerification(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		remote := &keeping{place: place{have: map[string]bool{}}, dir: t.TempDir()}
-		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: 6 * time.Hour, Keep: 2, Store: sampleKubernetesStore(t),
-			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: []Destination{remote},
+		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Settings: fixed(6*time.Hour, 2, remote), Store: sampleKubernetesStore(t),
+			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true },
 			Verify: func(ctx context.Context, path string) (Report, error) {
 				return Verify(ctx, path, false, Checks{Document: sealedDocumentKey, Decrypt: func(context.Context, string, []byte) error { return nil }})
 			}})
@@ -169,7 +169,7 @@ func TestSchedule_WeeklyVerification(t *testing.T) {
 func TestDownload_MatchesUpload(t *testing.T) {
 	for _, d := range []Destination{NewS3(s3At(t)), NewSSH(sshAt(t))} {
 		s, f := scheduleWithSnapshot(t, d, 5000)
-		if err := s.upload(t.Context(), d, f); err != nil {
+		if err := s.upload(t.Context(), s.placeOf(d), f); err != nil {
 			t.Fatal(err)
 		}
 		path, done, err := s.download(t.Context(), d, f.Name)

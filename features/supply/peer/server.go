@@ -45,7 +45,7 @@ func Open(p *feature.Peer) *Server {
 		p.Log.Error("cannot use the supply directory", "err", err)
 	}
 	s := &Server{Peer: p}
-	s.Supply = &supply.Replicator{Name: p.Identity.Name, Shelf: blobs, Records: p.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: time.Duration(p.Config.SupplyKeep),
+	s.Supply = &supply.Replicator{Name: p.Identity.Name, Shelf: blobs, Records: p.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: s.keep,
 		ClusterID: p.Raft.ClusterID, Log: p.Log, Release: localRelease, NodeReleases: s.nodeReleases}
 	s.Supply.SigningKeys = intake.Server{Supply: s.Supply}.KeyFingerprints
 	return s
@@ -85,4 +85,9 @@ func (s *Server) Feature() feature.Feature {
 			return warnings
 		},
 	}
+}
+
+func (s *Server) keep() time.Duration {
+	config, _ := s.CurrentConfig()
+	return time.Duration(config.SupplyKeep)
 }

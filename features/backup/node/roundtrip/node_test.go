@@ -82,7 +82,11 @@ func startNode(t *testing.T) *node {
 	}
 
 	repositories := gateway.New(destinationtest.Directory(t), 0)
-	t.Cleanup(repositories.Grant("n1", repository, sitebackup.AppendOnly))
+	revoke, grantErr := repositories.Grant("n1", repository, sitebackup.AppendOnly)
+	if grantErr != nil {
+		t.Fatal(grantErr)
+	}
+	t.Cleanup(revoke)
 	peer := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		repositories.Route().ServeHTTP(w, r.WithContext(hostapi.WithCallingNode(r.Context(), "n1")))
 	}))

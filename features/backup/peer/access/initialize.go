@@ -16,13 +16,14 @@ import (
 
 // initialize serves `controld backup init`. It can be repeated after an interruption at any step.
 func (m *Manager) initialize(ctx context.Context, request sitebackup.InitRequest) error {
-	if m.unavailable != nil {
-		return m.unavailable
+	c := m.current()
+	if c.unavailable != nil {
+		return c.unavailable
 	}
-	return WithReserve(ctx, m.store, func() error { return m.tryInitialize(ctx, request) })
+	return WithReserve(ctx, c.store, func() error { return m.tryInitialize(ctx, c, request) })
 }
 
-func (m *Manager) tryInitialize(ctx context.Context, request sitebackup.InitRequest) error {
+func (m *Manager) tryInitialize(ctx context.Context, c *connection, request sitebackup.InitRequest) error {
 	m.markerMu.Lock()
 	defer m.markerMu.Unlock()
 	if err := confirmLeader(ctx, m.cluster); err != nil {
@@ -40,7 +41,7 @@ func (m *Manager) tryInitialize(ctx context.Context, request sitebackup.InitRequ
 	if err != nil {
 		return err
 	}
-	marker, password, err := m.findMarker(ctx, keys, given)
+	marker, password, err := m.findMarker(ctx, c, keys, given)
 	if err != nil {
 		return err
 	}
@@ -51,10 +52,10 @@ func (m *Manager) tryInitialize(ctx context.Context, request sitebackup.InitRequ
 		return fmt.Errorf("%w; until then, this cluster can only list and restore the sets", err)
 	}
 	marker.Cluster = clusterID(m.cluster)
-	if err := catalog.WriteMarker(ctx, m.store, marker); err != nil {
+	if err := catalog.WriteMarker(ctx, c.store, marker); err != nil {
 		return err
 	}
-	s := m.newSession(password, sitebackup.ReadWrite)
+	s := m.newSession(c, password, sitebackup.ReadWrite)
 	hasKey, err := s.HasRecoveryKey(ctx)
 	if err != nil {
 		return err
@@ -64,16 +65,16 @@ func (m *Manager) tryInitialize(ctx context.Context, request sitebackup.InitRequ
 			return err
 		}
 		marker.RecoveryKey = public
-		if err := catalog.WriteMarker(ctx, m.store, marker); err != nil {
+		if err := catalog.WriteMarker(ctx, c.store, marker); err != nil {
 			return err
 		}
 	}
-	return errors.Join(m.setOwner(ctx, marker.Cluster), m.setKeyOutdated(ctx, false))
+	return errors.Join(m.setOwner(ctx, c.name, marker.Cluster), m.setKeyOutdated(ctx, c.name, false))
 }
 
 // findMarker returns the destination's marker and password. It creates them if the destination is empty.
-func (m *Manager) findMarker(ctx context.Context, keys keyring, recovery age.Identity) (sitebackup.Marker, sitebackup.Secret, error) {
-	marker, err := catalog.ReadMarker(ctx, m.store)
+func (m *Manager) findMarker(ctx context.Context, c *connection, keys keyring, recovery age.Identity) (sitebackup.Marker, sitebackup.Secret, error) {
+	marker, err := catalog.ReadMarker(ctx, c.store)
 	if err == nil {
 		password, err := keys.password(marker)
 		if err != nil {
@@ -84,29 +85,29 @@ func (m *Manager) findMarker(ctx context.Context, keys keyring, recovery age.Ide
 	if !errors.Is(err, catalog.ErrNotInitialized) && !errors.Is(err, catalog.ErrCorrupt) {
 		return marker, "", err
 	}
-	repositories, err := catalog.Catalog{Store: m.store}.Repositories(ctx)
+	repositories, err := catalog.Catalog{Store: c.store}.Repositories(ctx)
 	if err != nil && !destination.IsMissingRoot(err) {
 		return marker, "", err
 	}
 	if len(repositories) > 0 {
-		return m.rebuildMarker(ctx, keys)
+		return rebuildMarker(ctx, c, keys)
 	}
 	marker, password := sitebackup.Marker{ID: rand.Text(), Cluster: clusterID(m.cluster)}, catalog.NewPassword()
 	if marker.SealedPassword, err = keys.seal(password); err != nil {
 		return marker, "", err
 	}
 	// The marker is written before the record, so that attempts on an unwritable destination store nothing.
-	return marker, password, catalog.WriteMarker(ctx, m.store, marker)
+	return marker, password, catalog.WriteMarker(ctx, c.store, marker)
 }
 
 // rebuildMarker finds the stored password that authenticates a manifest. The cluster of the newest set is the owner.
-func (m *Manager) rebuildMarker(ctx context.Context, keys keyring) (sitebackup.Marker, sitebackup.Secret, error) {
+func rebuildMarker(ctx context.Context, c *connection, keys keyring) (sitebackup.Marker, sitebackup.Secret, error) {
 	for id := range keys.stored {
 		password, err := keys.password(sitebackup.Marker{ID: id})
 		if err != nil {
 			continue
 		}
-		sets, err := catalog.Catalog{Store: m.store, Password: password}.Sets(ctx)
+		sets, err := catalog.Catalog{Store: c.store, Password: password}.Sets(ctx)
 		if err != nil {
 			return sitebackup.Marker{}, "", err
 		}
@@ -117,7 +118,7 @@ func (m *Manager) rebuildMarker(ctx context.Context, keys keyring) (sitebackup.M
 		}
 	}
 	return sitebackup.Marker{}, "", fmt.Errorf("%s has repositories, but no valid %s and no set of this cluster: move its %s directory away, or configure another destination",
-		m.Destination(), sitebackup.MarkerObject, sitebackup.RootDir)
+		c.name, sitebackup.MarkerObject, sitebackup.RootDir)
 }
 
 // installRecoveryKey makes key the second password of every site repository, and creates the newest one if necessary.

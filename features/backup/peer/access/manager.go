@@ -4,7 +4,6 @@ package access
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"sync"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
-	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/features/backup/gateway"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -38,7 +36,7 @@ type SharedStorage interface {
 	RunJob(ctx context.Context, node string, job sitebackup.Job, send func() error) error
 }
 
-// Manager opens the destination that a peer's configuration names.
+// Manager opens the destination that the current configuration names.
 type Manager struct {
 	// Pruning is held for reading by restores, and for writing while sets and their data are deleted.
 	Pruning sync.RWMutex
@@ -47,11 +45,13 @@ type Manager struct {
 
 	peer    *feature.Peer
 	cluster cluster
-	store   sitebackup.ObjectStore // It is nil if no destination could be opened.
-	local   sitebackup.ObjectStore // It is nil unless this peer has the backup directory.
+	// gateway has the route and the limit for all destinations.
 	gateway *gateway.Gateway
-	// unavailable is the reason why this process cannot use a destination.
-	unavailable error
+
+	mu sync.Mutex
+	// last is the connection that current has returned last.
+	last *connection
+
 	// markerMu serializes the changes of the marker and of the stored passwords.
 	markerMu sync.Mutex
 	// program replaces the installed restic in tests.
@@ -62,50 +62,7 @@ type Manager struct {
 func New(p *feature.Peer) *Manager { return newManager(p, p.Raft) }
 
 func newManager(p *feature.Peer, c cluster) *Manager {
-	m := &Manager{peer: p, cluster: c}
-	var store sitebackup.ObjectStore
-	switch dir := p.Config.BackupDirectory; {
-	case !p.Config.HasBackupDestination():
-		m.unavailable = fmt.Errorf("no backup destination is configured on peer %s: set backupDirectory, backupS3 or backupSSH in controld.yaml "+
-			"on every peer, and restart controld", p.Identity.Name)
-	case p.Identity.Alone:
-		m.unavailable = errors.New("this peer was restored with --alone, so it does not use the backup destination")
-	case dir.Peer == "":
-		store, m.unavailable = destination.Open(p.Config)
-	case dir.Peer == p.Identity.Name:
-		m.local = destination.Directory(dir.Path)
-		store = m.local
-	default:
-		store = destination.Remote(m.Destination(), m.directoryPeer)
-	}
-	if m.unavailable == nil {
-		m.store = leaderStore{ObjectStore: store, cluster: c}
-	}
-	m.gateway = gateway.New(m.store, int64(p.Config.BackupMiBPerSecond)<<20)
-	return m
-}
-
-func (m *Manager) directoryPeer() (hostapi.Target, error) {
-	name := m.peer.Config.BackupDirectory.Peer
-	for _, host := range hostclient.Peers(m.cluster.Members(), m.cluster.ID(), m.peer.Config.APIPort) {
-		if host.Name == name {
-			return m.peer.Hosts.Target(host), nil
-		}
-	}
-	return nil, fmt.Errorf("backupDirectory.peer: the cluster has no peer %q: correct controld.yaml on every peer, and restart controld", name)
-}
-
-// Destination names the destination in messages. It is empty if none is configured.
-func (m *Manager) Destination() string {
-	switch dir := m.peer.Config.BackupDirectory; {
-	case dir.Peer != "":
-		return dir.Path + " on " + dir.Peer
-	case m.store != nil:
-		return m.store.String()
-	case m.peer.Config.HasBackupDestination():
-		return "(unavailable)"
-	}
-	return ""
+	return &Manager{peer: p, cluster: c, gateway: gateway.New(nil, 0)}
 }
 
 func (m *Manager) tempDir() string { return filepath.Join(m.peer.Config.StateDir, "backup-tmp") }
@@ -114,16 +71,25 @@ func (m *Manager) tempDir() string { return filepath.Join(m.peer.Config.StateDir
 func (m *Manager) Feature() feature.Feature {
 	initialize := feature.OnLeader(m.peer, sitebackup.InitRoute, initTimeout, hostapi.NoResponse(m.initialize))
 	return feature.Feature{
-		Routes: append(destination.Routes(m.local), m.gateway.Route(), hostapi.Handle(sitebackup.InitRoute, initialize)),
+		Routes: append(destination.Routes(m.localDirectory), m.gateway.Route(), hostapi.Handle(sitebackup.InitRoute, initialize)),
 		Tasks:  []feature.Task{{Name: "backup destination", Run: m.run, Scope: feature.NotInDrill}},
 	}
 }
 
-// run reseals the passwords while this peer leads, and closes the destination at the end.
+// run reseals the passwords while this peer leads. It also applies new settings while nothing opens the destination, so
+// that an old destination is closed and a new limit reaches the running transfers.
 func (m *Manager) run(ctx context.Context) error {
-	if m.store != nil {
-		defer m.store.Close()
+	var resealing sync.WaitGroup
+	resealing.Go(func() { m.followKeys(ctx) })
+	for {
+		_, changed := m.peer.CurrentConfig()
+		c := m.current()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			resealing.Wait()
+			c.close()
+			return nil
+		}
 	}
-	m.followKeys(ctx)
-	return nil
 }

@@ -130,7 +130,7 @@ func TestDestination_Lifecycle(t *testing.T) {
 	// The leader reaches the disk through another peer.
 	server := httptest.NewServer(hostapi.NewMux(hostapi.PeerAPI, other.Feature().Routes))
 	defer server.Close()
-	p.store = leaderStore{cluster: p.raft, ObjectStore: destination.Remote("disk", func() (hostapi.Target, error) {
+	p.current().store = leaderStore{cluster: p.raft, ObjectStore: destination.Remote("disk", disk, func() (hostapi.Target, error) {
 		return hostapi.Endpoint{Client: server.Client(), URL: server.URL}, nil
 	})}
 	wantError(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: other.key}), "not the cluster's current recovery key")
@@ -180,8 +180,8 @@ func TestDestination_Lifecycle(t *testing.T) {
 		wantSet(t, p, sitebackup.ReadWrite)
 	})
 	t.Run("a full destination can be taken over", func(t *testing.T) {
-		must(t, EnsureReserve(ctx, p.store))
-		p.store = fullStore{p.store}
+		must(t, EnsureReserve(ctx, p.current().store))
+		p.current().store = fullStore{p.current().store}
 		p.raft.id++
 		must(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key, TakeOver: true}))
 		wantSet(t, p, sitebackup.ReadWrite)
@@ -208,7 +208,7 @@ func TestDestination_Lifecycle(t *testing.T) {
 			poll.Until(t, time.Minute, "the key is reported as outdated", func() bool { return p.state(t).RecoveryKeyOutdated })
 			identity, err := seal.ParseRecoveryKey(string(p.key))
 			must(t, err)
-			_, _, err = catalog.Open(ctx, p.store, identity)
+			_, _, err = catalog.Open(ctx, p.current().store, identity)
 			must(t, err)
 			must(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key}))
 			must(t, resticAlone(p.key))
@@ -228,7 +228,7 @@ func TestOpen_WithoutDestinationOrInDrill(t *testing.T) {
 }
 
 func TestAddPasswords_GivesOnlyWhatTheJobNeeds(t *testing.T) {
-	s := new(Manager).newSession(catalog.NewPassword(), sitebackup.ReadWrite)
+	s := New(&feature.Peer{}).newSession(&connection{}, catalog.NewPassword(), sitebackup.ReadWrite)
 	backup := sitebackup.Job{Backup: &sitebackup.BackupJob{Volumes: []sitebackup.BackupVolume{{Repository: "pvc-a-1"}}}}
 	restore := sitebackup.Job{Restore: &sitebackup.RestoreJob{Data: sitebackup.Data{Repository: "pvc-a-1"}}}
 	for want, job := range map[sitebackup.Access]*sitebackup.Job{sitebackup.AppendOnly: &backup, sitebackup.ReadOnly: &restore} {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
@@ -20,10 +21,11 @@ const (
 	resealRetryInterval = 5 * time.Minute
 )
 
-// followKeys reseals the passwords whenever the cluster's keys change. It also runs without a destination, because one
-// that was used earlier may be configured again.
+// followKeys reseals the passwords whenever the cluster's keys or the destination change. It also runs without a
+// destination, because one that was used earlier may be configured again.
 func (m *Manager) followKeys(ctx context.Context) {
 	var seen records.Version
+	var seenAt *connection
 	var retry <-chan time.Time
 	poll := time.Tick(keyPollInterval)
 	for {
@@ -33,6 +35,9 @@ func (m *Manager) followKeys(ctx context.Context) {
 		case <-retry:
 			seen = records.Version{}
 		case <-poll:
+		}
+		if c := m.current(); c != seenAt {
+			seen, seenAt = records.Version{}, c
 		}
 		version, err := m.peer.Records.Get(seal.Key, nil)
 		if err != nil || version == seen || version.Revision == 0 || !m.cluster.IsLeader() {
@@ -70,7 +75,7 @@ func (m *Manager) resealRecords(ctx context.Context) error {
 }
 
 func (m *Manager) resealDestination(ctx context.Context) error {
-	if m.unavailable != nil {
+	if m.current().unavailable != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, resealTimeout)
@@ -79,22 +84,22 @@ func (m *Manager) resealDestination(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return m.setKeyOutdated(ctx, s.RecoveryKeyOutdated)
+	return m.setKeyOutdated(ctx, s.Destination, s.RecoveryKeyOutdated)
 }
 
 // prepareWriting checks that this peer may change the destination, and seals the marker for the current keys.
-func (m *Manager) prepareWriting(ctx context.Context) error {
+func (m *Manager) prepareWriting(ctx context.Context, c *connection) error {
 	m.markerMu.Lock()
 	defer m.markerMu.Unlock()
 	if err := confirmLeader(ctx, m.cluster); err != nil {
 		return err
 	}
-	marker, err := catalog.ReadMarker(ctx, m.store)
+	marker, err := catalog.ReadMarker(ctx, c.store)
 	if err != nil {
 		return err
 	}
 	ownerErr := checkOwner(marker, m.cluster)
-	storeErr := m.setOwner(ctx, marker.Cluster) // The status must also show an owner that was refused.
+	storeErr := m.setOwner(ctx, c.name, marker.Cluster) // The status must also show an owner that was refused.
 	if err := cmp.Or(ownerErr, storeErr); err != nil {
 		return err
 	}
@@ -114,25 +119,27 @@ func (m *Manager) prepareWriting(ctx context.Context) error {
 		return err
 	}
 	marker.SealedPassword = sealed
-	if err := catalog.WriteMarker(ctx, m.store, marker); !errors.Is(err, sitebackup.ErrFull) {
+	if err := catalog.WriteMarker(ctx, c.store, marker); !errors.Is(err, sitebackup.ErrFull) {
 		return err
 	}
 	return nil // A full destination must open, so that sets can be deleted.
 }
 
-func (m *Manager) setKeyOutdated(ctx context.Context, outdated bool) error {
-	return setStateField(ctx, m.peer.Records, func(s *sitebackup.State) *bool { return &s.RecoveryKeyOutdated }, outdated)
+func (m *Manager) setKeyOutdated(ctx context.Context, destination string, outdated bool) error {
+	return m.updateState(ctx, destination, func(s *sitebackup.State) { s.RecoveryKeyOutdated = outdated })
 }
 
 // setOwner lets the status report a missing take-over even while the destination is detached. The caller holds markerMu.
-func (m *Manager) setOwner(ctx context.Context, cluster string) error {
-	return setStateField(ctx, m.peer.Records, func(s *sitebackup.State) *string { return &s.Owner }, fmt.Sprintf("%.16s", cluster))
+func (m *Manager) setOwner(ctx context.Context, destination, cluster string) error {
+	return m.updateState(ctx, destination, func(s *sitebackup.State) { s.Owner = fmt.Sprintf("%.16s", cluster) })
 }
 
-func setStateField[T comparable](ctx context.Context, store records.Store, field func(*sitebackup.State) *T, value T) error {
-	return records.Update(ctx, store, sitebackup.StateKey, func(state *sitebackup.State) (bool, error) {
-		changed := *field(state) != value
-		*field(state) = value
-		return changed, nil
+// updateState stores a finding about a destination, unless another one has replaced it.
+func (m *Manager) updateState(ctx context.Context, destination string, change func(*sitebackup.State)) error {
+	return records.Update(ctx, m.peer.Records, sitebackup.StateKey, func(state *sitebackup.State) (bool, error) {
+		before := *state
+		state.SwitchTo(destination)
+		change(state)
+		return m.current().name == destination && !reflect.DeepEqual(before, *state), nil
 	})
 }

@@ -11,31 +11,36 @@ import (
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
+	"github.com/tripod-cluster/tripod/features/backup/gateway"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
 
-// Session is an open destination. It is safe for concurrent use, and needs no closing.
+// Session is an open destination, which it keeps when the settings change. It is safe for concurrent use, and needs no closing.
 type Session struct {
 	catalog.Catalog
+	// Destination is the result of destination.Name.
+	Destination string
 	// RecoveryKeyOutdated is set if restic alone cannot open the destination with the current recovery key.
 	RecoveryKeyOutdated bool
 
 	manager *Manager
+	gateway *gateway.Gateway
 	access  sitebackup.Access
 }
 
-// Open reads the destination's marker. Any peer gets ReadOnly access, and only the leader of the owning cluster gets more.
+// Open reads the current destination's marker. Any peer gets ReadOnly access, and only the leader of the owning cluster gets more.
 func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, error) {
-	if m.unavailable != nil {
-		return nil, m.unavailable
+	c := m.current()
+	if c.unavailable != nil {
+		return nil, c.unavailable
 	}
 	if a != sitebackup.ReadOnly {
-		if err := m.prepareWriting(ctx); err != nil {
+		if err := m.prepareWriting(ctx, c); err != nil {
 			return nil, err
 		}
 	}
-	marker, err := catalog.ReadMarkerOrCopy(ctx, m.store)
+	marker, err := catalog.ReadMarkerOrCopy(ctx, c.store)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +52,7 @@ func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, erro
 	if err != nil {
 		return nil, err
 	}
-	s := m.newSession(password, a)
+	s := m.newSession(c, password, a)
 	hasKey, err := s.HasRecoveryKey(ctx)
 	if err != nil {
 		return nil, err
@@ -56,14 +61,17 @@ func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, erro
 	return s, nil
 }
 
-func (m *Manager) newSession(password sitebackup.Secret, a sitebackup.Access) *Session {
-	return &Session{Catalog: catalog.Catalog{Store: m.store, Password: password}, manager: m, access: a}
+func (m *Manager) newSession(c *connection, password sitebackup.Secret, a sitebackup.Access) *Session {
+	return &Session{
+		Catalog: catalog.Catalog{Store: c.store, Password: password}, Destination: c.name,
+		manager: m, gateway: m.gateway.For(c.store), access: a,
+	}
 }
 
 // Restic returns a repository for restic on this peer, with the session's access.
 func (s *Session) Restic(repository string) restic.Repository {
 	m := s.manager
-	return restic.Repository{Program: m.program, Handler: m.gateway.Handler(repository, s.access), Password: s.PasswordOf(repository), TempDir: m.tempDir()}
+	return restic.Repository{Program: m.program, Handler: s.gateway.Handler(repository, s.access), Password: s.PasswordOf(repository), TempDir: m.tempDir()}
 }
 
 // RunJob sets a job's gateway and passwords, and runs it on a node. The node reaches the job's repositories until RunJob
@@ -83,7 +91,10 @@ func (s *Session) RunJob(ctx context.Context, node string, job sitebackup.Job, p
 		return nil, err
 	}
 	for _, repository := range repositories {
-		revoke := s.manager.gateway.Grant(node, repository, a)
+		revoke, err := s.gateway.Grant(node, repository, a)
+		if err != nil {
+			return nil, err
+		}
 		defer revoke()
 	}
 	job.Gateway = "https://" + hostport.Join(p.Identity.Address, p.Config.APIPort)

@@ -151,7 +151,7 @@ func (b *backupRun) scheduleRetry(ctx context.Context) {
 	if !b.set.Scheduled || b.isRetry || !slices.ContainsFunc(failuresOf(b.set), isNew) {
 		return
 	}
-	if err := b.runs.update(ctx, func(s *sitebackup.State) { s.BackupRetry = b.set.Finished.Add(partialRetryDelay) }); err != nil {
+	if err := b.runs.updateAt(ctx, b.session.destination, func(s *sitebackup.State) { s.BackupRetry = b.set.Finished.Add(partialRetryDelay) }); err != nil {
 		b.log.Warn("cannot schedule the retry of a partial backup", "error", err)
 	}
 }
@@ -180,7 +180,7 @@ func (b *backupRun) writeSet(ctx context.Context) error {
 	if err := catalog.CopyMarker(ctx, b.session.Store); err != nil {
 		return err
 	}
-	dir := stagingDir(b.config.StateDir)
+	dir := stagingDir(b.stateDir)
 	defer os.RemoveAll(dir)
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, sitebackup.SitePasswordsPath), 0o700)); err != nil {
 		return err

@@ -163,7 +163,7 @@ func (b *backupRun) saveGroup(ctx context.Context, g group) error {
 
 func (b *backupRun) newRequest(ctx context.Context, job *plannedJob) (_ *sitebackup.BackupJob, err error) {
 	request := &sitebackup.BackupJob{
-		Set: b.set.ID, PodUIDs: job.podUIDs, SkipHooks: job.skipHooks, FreezeTimeout: time.Duration(b.config.BackupFreezeTimeout),
+		Set: b.set.ID, PodUIDs: job.podUIDs, SkipHooks: job.skipHooks, FreezeTimeout: time.Duration(b.settings.current().BackupFreezeTimeout),
 	}
 	for _, v := range job.volumes {
 		entry := sitebackup.BackupVolume{Claim: v.Claim, CaptureVolume: v.capture, ClaimDeleted: v.claimDeleted}

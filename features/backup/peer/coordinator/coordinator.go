@@ -25,6 +25,7 @@ const (
 type session struct {
 	catalog.Catalog
 	executor
+	destination         string
 	recoveryKeyOutdated bool
 }
 
@@ -49,15 +50,16 @@ type source interface {
 
 // coordinator runs the leader's tasks.
 type coordinator struct {
-	config  peer.Config
-	version string
-	log     *slog.Logger
-	runs    Runs
-	source  source
-	summary *summary
-	open    func(context.Context, sitebackup.Access) (session, error)
-	pruning *sync.RWMutex
-	tasks   taskSlot
+	settings settings
+	stateDir string
+	version  string
+	log      *slog.Logger
+	runs     Runs
+	source   source
+	summary  *summary
+	open     func(context.Context, sitebackup.Access) (session, error)
+	pruning  *sync.RWMutex
+	tasks    taskSlot
 
 	holds    *Holds
 	barriers barriers
@@ -73,8 +75,9 @@ type work func(context.Context, sitebackup.Run, *progress) (problems []string, e
 func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled bool, prepare func(context.Context, session) (id string, w work, err error)) (run sitebackup.Run, err error) {
 	var s session
 	var failure error
+	destination := c.settings.destination()
 	if !scheduled {
-		if s, err = c.open(ctx, sitebackup.ReadWrite); err != nil {
+		if s, err = c.openAt(ctx, destination); err != nil {
 			return run, err
 		}
 	}
@@ -82,8 +85,9 @@ func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled 
 	if err != nil {
 		return run, err
 	}
+	go c.settings.stopOnChange(t, destination)
 	if scheduled { // As part of the task, this can be cancelled.
-		s, failure = c.open(t.ctx, sitebackup.ReadWrite)
+		s, failure = c.openAt(t.ctx, destination)
 	}
 	var id string
 	var w work
@@ -106,12 +110,24 @@ func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled 
 		t.finish(err)
 		return run, err
 	}
-	go c.execute(t, kind, run, w, s.Store)
+	go c.execute(t, kind, run, w, destination, s.Store)
 	return run, nil
 }
 
-// execute takes a nil destination if it could not be opened.
-func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, w work, destination sitebackup.ObjectStore) {
+// openAt opens the given destination for writing, if it is still the current one.
+func (c *coordinator) openAt(ctx context.Context, destination string) (session, error) {
+	if c.settings.destination() != destination {
+		return session{}, errDestinationChanged
+	}
+	s, err := c.open(ctx, sitebackup.ReadWrite)
+	if err == nil && s.destination != destination {
+		return session{}, errDestinationChanged
+	}
+	return s, err
+}
+
+// execute takes a nil store if the destination could not be opened.
+func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, w work, destination string, store sitebackup.ObjectStore) {
 	log, started, p := c.log.With("kind", kind, "id", run.ID), time.Now(), &progress{}
 	log.Info("run started", "scheduled", run.Scheduled)
 	reporting, stop := context.WithCancel(t.ctx)
@@ -120,10 +136,10 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 		for pause := time.Second; delay.Sleep(reporting, pause); pause = progressInterval {
 			current := run
 			current.Progress = p.total(time.Since(started))
-			if destination != nil {
-				current.Progress = withWait(current.Progress, destination.LongestWait())
+			if store != nil {
+				current.Progress = withWait(current.Progress, store.LongestWait())
 			}
-			_ = c.runs.save(reporting, kind, current) // The next report replaces a lost one.
+			_ = c.runs.save(reporting, destination, kind, current) // The next report replaces a lost one.
 		}
 	})
 	problems, err := w(t.ctx, run, p)
@@ -143,7 +159,7 @@ func (c *coordinator) execute(t *task, kind operation.Kind, run sitebackup.Run, 
 	} // The next leader stores the result.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), storeTimeout)
 	defer cancel()
-	if err := c.runs.save(ctx, kind, run); err != nil {
+	if err := c.runs.save(ctx, destination, kind, run); err != nil {
 		log.Warn("cannot store the result of the run", "error", err)
 	}
 }
@@ -192,9 +208,9 @@ func (c *coordinator) list(ctx context.Context) (sitebackup.SetList, error) {
 	return sitebackup.SetList{Sets: append([]sitebackup.SetInfo{}, sets...)}, err
 }
 
-// confirm checks that this peer may still write, and that nobody has exchanged the destination's disk.
+// confirm checks that this peer may still write, and that nobody has changed the destination or exchanged its disk.
 func (c *coordinator) confirm(ctx context.Context, s session) error {
-	current, err := c.open(ctx, sitebackup.ReadWrite)
+	current, err := c.openAt(ctx, s.destination)
 	if err != nil {
 		return err
 	}
@@ -219,26 +235,32 @@ func (c *coordinator) lead(ctx context.Context) error {
 	background.Go(func() {
 		delay.Repeat(ctx, holdSweepInterval, func() { c.sweepHolds(ctx) })
 	})
-	plan := newSchedule(c.config)
-	// After a power-on, the nodes need time to start before a missed backup is made.
-	notBefore := time.Now().Add(min(plan.backupInterval/10, 5*time.Minute))
-	for pause := time.Duration(0); delay.Sleep(ctx, pause); {
-		pause = 5 * time.Second
-		if err := c.startDue(ctx, plan, notBefore); err != nil && ctx.Err() == nil {
+	for elected := time.Now(); ; {
+		config, changed := c.settings()
+		pause := 5 * time.Second
+		if err := c.startDue(ctx, config, elected); err != nil && ctx.Err() == nil {
 			c.log.Warn("cannot start the scheduled run; retrying", "error", err)
 			pause = time.Minute
 		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-time.After(pause):
+		}
 	}
-	return nil
 }
 
-func (c *coordinator) startDue(ctx context.Context, plan schedule, notBefore time.Time) error {
+func (c *coordinator) startDue(ctx context.Context, config peer.Config, elected time.Time) error {
+	plan := newSchedule(config)
+	// After a power-on, the nodes need time to start before a missed backup is made.
+	notBefore := elected.Add(min(plan.backupInterval/10, 5*time.Minute))
 	err := c.tasks.ifIdle(func() error {
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
 		return errors.Join(c.runs.failUnfinished(ctx), c.runs.update(ctx, func(s *sitebackup.State) { plan.start(s, time.Now()) }))
 	})
-	if err != nil || c.tasks.running() != nil || time.Now().Before(notBefore) {
+	if err != nil || !config.HasBackupDestination() || c.tasks.running() != nil || time.Now().Before(notBefore) {
 		return err
 	}
 	s, _, err := c.runs.state()

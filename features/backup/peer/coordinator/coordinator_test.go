@@ -95,7 +95,7 @@ func TestBackup_StoppedRunLeavesNoSet(t *testing.T) {
 			wantText(t, f.delete(t.Context(), sitebackup.SetRequest{Set: "x"}), "a backup is under way")
 			must(t, stop(f))
 			// A late progress report must not revive the run.
-			s := f.await(run, f.runs.save(t.Context(), operation.Backup, run))
+			s := f.await(run, f.runs.save(t.Context(), f.runs.Destination(), operation.Backup, run))
 			wantText(t, s.Backup, want)
 			wantEqual(t, "repeated", schedule{}.backupDue(s.State, time.Now().Add(minRetryDelay)), want == "interrupted")
 			f.wantContents("site-1:0")
@@ -154,7 +154,7 @@ func TestRuns_InterruptedBackupIsRepeatedWithBackoff(t *testing.T) {
 	must(t, err)
 	wantEqual(t, "due in a restored cluster", schedule{}.backupDue(s, time.Now().Add(maxRetryDelay)), false)
 	run, err := runs.Begin(ctx, operation.Backup, "last", false)
-	must(t, errors.Join(err, runs.save(ctx, operation.Backup, finished(run, nil, nil))))
+	must(t, errors.Join(err, runs.save(ctx, runs.Destination(), operation.Backup, finished(run, nil, nil))))
 	wantEqual(t, "due after a finished backup", dueAfter(runs, maxRetryDelay), false)
 }
 

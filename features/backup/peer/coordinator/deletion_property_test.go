@@ -156,10 +156,10 @@ func (s *scenario) createObjects() error {
 // lead runs a backup as a new leader, which has only the store and the destination of the previous one.
 func (s *scenario) lead() (interrupted bool, _ error) {
 	open := func(context.Context, sitebackup.Access) (session, error) {
-		return session{Catalog: s.Catalog, executor: s}, nil
+		return session{Catalog: s.Catalog, executor: s, destination: s.settings.destination()}, nil
 	}
 	s.leader = &coordinator{
-		config: s.config, log: s.log, runs: s.runs, source: steppingSite{Site: s.site, scenario: s}, open: open, pruning: s.pruning,
+		settings: s.settings, stateDir: s.stateDir, log: s.log, runs: s.runs, source: steppingSite{Site: s.site, scenario: s}, open: open, pruning: s.pruning,
 		summary: s.summary, holds: &Holds{runs: s.runs},
 	}
 	s.storage.holds.Store(s.leader.holds)

@@ -27,32 +27,32 @@ func Feature(site Site, destination *access.Manager) feature.Feature {
 		if err != nil {
 			return session{}, err
 		}
-		return session{Catalog: s.Catalog, executor: s, recoveryKeyOutdated: s.RecoveryKeyOutdated}, nil
+		return session{Catalog: s.Catalog, executor: s, destination: s.Destination, recoveryKeyOutdated: s.RecoveryKeyOutdated}, nil
 	}
-	runs, log := Runs{Records: site.Records, Operations: site.Operations, ClusterID: site.Raft.ClusterID}, site.Log.With("component", "sitebackup")
+	runs, log, current := newRuns(site.Peer), site.Log.With("component", "sitebackup"), settings(site.CurrentConfig)
 	c := &coordinator{
-		config: site.Config, version: site.Version, log: log, runs: runs, source: site, open: open, pruning: &destination.Pruning,
-		summary: &summary{runs: runs, source: site, open: open, log: log}, holds: site.Holds, attemptDelay: defaultAttemptDelay,
+		settings: current, stateDir: site.Config.StateDir, version: site.Version, log: log, runs: runs, source: site, open: open,
+		pruning: &destination.Pruning, holds: site.Holds, attemptDelay: defaultAttemptDelay,
+		summary: &summary{settings: current, runs: runs, source: site, open: open, log: log},
 	}
-	r := reporter{runs: runs, schedule: newSchedule(site.Config), destination: destination.Destination()}
+	r := reporter{runs: runs, settings: current}
 	f := feature.Feature{
 		Tasks:  []feature.Task{{Name: "backup cleanup", Run: c.removeStaged}},
 		Routes: routes(site, c, r), Metrics: []prometheus.Collector{r},
 		Operations: feature.Operations{operation.Backup: nil, operation.BackupVerify: nil},
 	}
-	if !site.Identity.Alone {
-		f.Check = site.checkDestinations(r.destination)
-	}
-	if !site.Config.HasBackupDestination() || site.Identity.Alone {
+	if site.Identity.Alone {
 		return f
 	}
 	for _, kind := range runKinds {
 		f.Operations[kind] = runs.Source(kind)
 	}
-	f.LeaderTasks = []feature.LeaderTask{feature.ReadyAtOnce("backups", c.lead)}
+	lead := feature.ReadyAtOnce("backups", c.lead)
+	lead.Unused = func() bool { return current.destination() == "" }
+	f.LeaderTasks = []feature.LeaderTask{lead}
 	f.Warnings = r.warnings
 	f.Status = func(s *peer.Status) {
-		if status, err := r.status(); err == nil { // The warnings report the error.
+		if status, err := r.status(); err == nil && status.Destination != "" { // The warnings report the error.
 			s.Backup = &status
 		}
 	}
@@ -61,7 +61,7 @@ func Feature(site Site, destination *access.Manager) feature.Feature {
 
 // removeStaged deletes what a backup had staged when controld was killed.
 func (c *coordinator) removeStaged(context.Context) error {
-	if err := c.tasks.ifIdle(func() error { return os.RemoveAll(stagingDir(c.config.StateDir)) }); err != nil {
+	if err := c.tasks.ifIdle(func() error { return os.RemoveAll(stagingDir(c.stateDir)) }); err != nil {
 		c.log.Warn("cannot remove the files of an interrupted backup", "error", err)
 	}
 	return nil

@@ -72,7 +72,9 @@ func newInventory(names ...string) inventory {
 type fixture struct {
 	*coordinator
 	catalog.Catalog
-	t       *testing.T
+	t *testing.T
+	// config is the result of settings.
+	config  peer.Config
 	program string
 	// job replaces the node's work if it is set.
 	job           func(context.Context) ([]sitebackup.VolumeResult, error)
@@ -84,12 +86,14 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, Catalog: catalog.Catalog{Store: destinationtest.Directory(t), Password: catalog.NewPassword()}}
 	open := func(context.Context, sitebackup.Access) (session, error) {
-		return session{Catalog: f.Catalog, executor: f}, f.openErr
+		return session{Catalog: f.Catalog, executor: f, destination: f.settings.destination()}, f.openErr
 	}
-	runs, log := Runs{Records: newRecords(), ClusterID: func() uint64 { return 1 }}, slog.New(slog.DiscardHandler)
+	f.config = peer.Config{StateDir: t.TempDir(), BackupKeep: 1, BackupDirectory: peer.BackupDirectory{Peer: "a", Path: "/disk"}}
+	current := settings(func() (peer.Config, <-chan struct{}) { return f.config, nil })
+	runs, log := Runs{Records: newRecords(), ClusterID: func() uint64 { return 1 }, Destination: current.destination}, slog.New(slog.DiscardHandler)
 	f.coordinator = &coordinator{
-		config: peer.Config{StateDir: t.TempDir(), BackupKeep: 1}, log: log, runs: runs, source: f, open: open, pruning: &sync.RWMutex{},
-		summary: &summary{runs: runs, source: f, open: open, log: log}, holds: &Holds{runs: runs},
+		settings: current, stateDir: f.config.StateDir, log: log, runs: runs, source: f, open: open, pruning: &sync.RWMutex{},
+		summary: &summary{settings: current, runs: runs, source: f, open: open, log: log}, holds: &Holds{runs: runs},
 	}
 	f.resign = f.tasks.open(t.Context())
 	t.Cleanup(f.resign)
@@ -140,7 +144,7 @@ func (f *fixture) RunJob(ctx context.Context, _ string, job sitebackup.Job, _ fu
 	return []sitebackup.VolumeResult{{Outcome: sitebackup.Saved, Data: data}}, err
 }
 
-func (f *fixture) reporter() reporter { return reporter{runs: f.runs, destination: "test"} }
+func (f *fixture) reporter() reporter { return reporter{runs: f.runs, settings: f.settings} }
 
 // await returns the status once no task runs. It takes the results of create or verify.
 func (f *fixture) await(_ sitebackup.Run, err error) sitebackup.Status {

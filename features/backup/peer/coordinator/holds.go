@@ -28,14 +28,11 @@ type Holds struct {
 	runs Runs
 	// listing holds every volume from before a backup lists the PVCs until it has stored their holds.
 	listing atomic.Bool
-	// noDestination is set if this peer runs no backups, and so never releases the holds of an interrupted one.
-	noDestination bool
 }
 
 // NewHolds returns the holds in a peer's store.
 func NewHolds(p *feature.Peer) *Holds {
-	runs := Runs{Records: p.Records, ClusterID: p.Raft.ClusterID}
-	return &Holds{runs: runs, noDestination: !p.Config.HasBackupDestination() || p.Identity.Alone}
+	return &Holds{runs: newRuns(p)}
 }
 
 // Keeps reports whether the data of a PV must stay for now. The caller has found that its PVC is gone.
@@ -55,7 +52,8 @@ func (h *Holds) Keeps(pv *corev1.PersistentVolume) (bool, error) {
 
 func (h *Holds) applies(hold sitebackup.Hold, pv *corev1.PersistentVolume) bool {
 	released := hold.Since
-	if changed := pv.Status.LastPhaseTransitionTime; changed != nil && changed.After(released) && !h.noDestination {
+	// Without a destination, no backup will come for a PVC that is deleted later.
+	if changed := pv.Status.LastPhaseTransitionTime; changed != nil && changed.After(released) && h.runs.Destination() != "" {
 		released = changed.Time
 	}
 	return hold.Cluster == h.runs.cluster() && time.Since(released).Abs() < maxHold

@@ -23,7 +23,7 @@ func TestHolds_EndInTimeByCancellationAndInAnotherCluster(t *testing.T) {
 	must(t, err)
 	wantEqual(t, "kept", keeps(f.holds, pv), true)
 	wantEqual(t, "another volume is kept", keeps(f.holds, newInventory("other").pvs["other"]), false)
-	wantEqual(t, "kept after a restore", keeps(&Holds{runs: Runs{Records: f.runs.Records, ClusterID: func() uint64 { return 2 }}}, pv), false)
+	wantEqual(t, "kept after a restore", keeps(&Holds{runs: Runs{Records: f.runs.Records, ClusterID: func() uint64 { return 2 }, Destination: f.runs.Destination}}, pv), false)
 
 	// The time counts from the deletion of the PVC, however long the backup has run.
 	old := sitebackup.Hold{Cluster: f.runs.cluster(), Since: time.Now().Add(-2 * maxHold)}
@@ -33,7 +33,8 @@ func TestHolds_EndInTimeByCancellationAndInAnotherCluster(t *testing.T) {
 	}
 
 	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: time.Now()}
-	withoutDestination := &Holds{runs: f.runs, noDestination: true}
+	withoutDestination := &Holds{runs: f.runs}
+	withoutDestination.runs.Destination = func() string { return "" }
 	wantEqual(t, "kept by a recent hold without a destination", keeps(withoutDestination, pv), true)
 	wantEqual(t, "kept by an old hold without a destination", withoutDestination.applies(old, pv), false)
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
+	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/features/backup/peer/access"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -109,7 +110,11 @@ func (c *coordinator) applyRetention(ctx context.Context, s session, hasLeftover
 	if err != nil {
 		return err
 	}
-	return c.removeSets(ctx, s, sets, expired(sets, c.config.BackupKeep, in.volumes(), restores), hasLeftovers)
+	config := c.settings.current()
+	if destination.Name(config) != s.destination { // This backupKeep is meant for the new one.
+		return errDestinationChanged
+	}
+	return c.removeSets(ctx, s, sets, expired(sets, config.BackupKeep, in.volumes(), restores), hasLeftovers)
 }
 
 // delete removes a set and frees its space. The work outlasts the request, and a repeated request waits for it.
@@ -127,6 +132,7 @@ func (c *coordinator) delete(ctx context.Context, request sitebackup.SetRequest)
 		if t, err = c.tasks.acquire(ctx, title); err != nil {
 			return err
 		}
+		go c.settings.stopOnChange(t, s.destination)
 		go func() { t.finish(t.explain(c.deleteSet(t.ctx, s, request.Set))) }()
 	}
 	if err := t.wait(ctx); err != nil {

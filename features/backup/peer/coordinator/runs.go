@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -19,6 +20,12 @@ type Runs struct {
 	Records    records.Store
 	Operations *operations.Registry
 	ClusterID  func() uint64
+	// Destination names the current destination, or returns "" if there is none.
+	Destination func() string
+}
+
+func newRuns(p *feature.Peer) Runs {
+	return Runs{Records: p.Records, Operations: p.Operations, ClusterID: p.Raft.ClusterID, Destination: settings(p.CurrentConfig).destination}
 }
 
 var runKinds = []operation.Kind{operation.Backup, operation.BackupVerify}
@@ -39,9 +46,13 @@ func isRunning(run *sitebackup.Run) bool { return run != nil && run.Phase == sit
 
 func (r Runs) cluster() string { return fmt.Sprintf("%016x", r.ClusterID()) }
 
-func (r Runs) state() (s sitebackup.State, version records.Version, err error) {
+func (r Runs) state() (sitebackup.State, records.Version, error) { return r.stateAt(r.Destination()) }
+
+// stateAt returns what the store says about a destination.
+func (r Runs) stateAt(destination string) (s sitebackup.State, version records.Version, err error) {
 	version, err = r.Records.Get(sitebackup.StateKey, &s)
 	r.omitForeignRuns(&s)
+	s.SwitchTo(destination)
 	return s, version, err
 }
 
@@ -63,8 +74,21 @@ func (r Runs) update(ctx context.Context, change func(*sitebackup.State)) error 
 	return records.Update(ctx, r.Records, sitebackup.StateKey, func(s *sitebackup.State) (bool, error) {
 		r.omitForeignRuns(s)
 		before := *s
+		s.SwitchTo(r.Destination())
 		change(s)
+		if before.Describes == "" && reflect.DeepEqual(*s, sitebackup.State{Describes: s.Describes}) {
+			s.Describes = "" // A site without backups needs no record.
+		}
 		return !reflect.DeepEqual(before, *s), nil
+	})
+}
+
+// updateAt is update for a finding about a destination. It drops the finding if another destination is the current one.
+func (r Runs) updateAt(ctx context.Context, destination string, change func(*sitebackup.State)) error {
+	return r.update(ctx, func(s *sitebackup.State) {
+		if s.Describes == destination {
+			change(s)
+		}
 	})
 }
 
@@ -82,8 +106,12 @@ func (r Runs) Begin(ctx context.Context, kind operation.Kind, id string, schedul
 }
 
 // save stores a run's progress or result, unless another leader has ended the run.
-func (r Runs) save(ctx context.Context, kind operation.Kind, run sitebackup.Run) error {
+// Success at a destination that is no longer the current one counts as a failure.
+func (r Runs) save(ctx context.Context, destination string, kind operation.Kind, run sitebackup.Run) error {
 	return r.update(ctx, func(s *sitebackup.State) {
+		if run.Phase == sitebackup.PhaseSucceeded && s.Describes != destination {
+			run.Phase, run.Error = sitebackup.PhaseFailed, errDestinationChanged.Error()
+		}
 		if stored := runOf(s, kind); isRunning(*stored) && (*stored).ID == run.ID {
 			*stored = &run
 			advanceSchedule(s, kind, run)

@@ -22,6 +22,9 @@ type schedule struct {
 }
 
 func newSchedule(c peer.Config) schedule {
+	if !c.HasBackupDestination() {
+		return schedule{}
+	}
 	at, _ := time.Parse("15:04", c.BackupTime) // The configuration is valid, and an empty value means midnight.
 	return schedule{
 		backupInterval: time.Duration(c.BackupInterval), verifyInterval: time.Duration(c.BackupVerifyInterval),

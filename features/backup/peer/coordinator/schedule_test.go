@@ -11,7 +11,10 @@ import (
 )
 
 func TestSchedule_RetriesWithBackoffAndCatchesUp(t *testing.T) {
-	plan := newSchedule(peer.Config{BackupInterval: peer.Duration(24 * time.Hour), BackupTime: "02:00", BackupVerifyInterval: peer.Duration(30 * time.Hour)})
+	plan := newSchedule(peer.Config{
+		BackupDirectory: peer.BackupDirectory{Peer: "a", Path: "/disk"},
+		BackupInterval:  peer.Duration(24 * time.Hour), BackupTime: "02:00", BackupVerifyInterval: peer.Duration(30 * time.Hour),
+	})
 	start := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 	s := sitebackup.State{BackupScheduleFrom: start.AddDate(10, 0, 0)} // An earlier leader's clock was wrong.
 	var got []string

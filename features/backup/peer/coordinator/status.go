@@ -15,13 +15,13 @@ import (
 
 // reporter derives the status, the warnings and the metrics from the local store.
 type reporter struct {
-	runs        Runs
-	schedule    schedule
-	destination string // It is empty if none is configured.
+	runs     Runs
+	settings settings
 }
 
 func (r reporter) status() (sitebackup.Status, error) {
-	state, _, err := r.runs.state()
+	destination := r.settings.destination()
+	state, _, err := r.runs.stateAt(destination)
 	if err != nil {
 		return sitebackup.Status{}, err
 	}
@@ -33,12 +33,16 @@ func (r reporter) status() (sitebackup.Status, error) {
 	if err != nil {
 		return sitebackup.Status{}, err
 	}
+	state.Describes = ""
+	for i, v := range volumes {
+		volumes[i] = v.At(destination)
+	}
 	for _, v := range volumes {
 		if v.Reason == lacksDataReason && !slices.ContainsFunc(restores, func(started sitebackup.Restore) bool { return started.Claim == v.Claim }) {
 			restores = append(restores, sitebackup.Restore{Claim: v.Claim, Set: v.LastGoodSet, Phase: sitebackup.PhaseWaiting, Error: "The restore has not started. " + restoreAdvice(v)})
 		}
 	}
-	return sitebackup.Status{Destination: r.destination, State: state, Volumes: volumes, Restores: restores}, nil
+	return sitebackup.Status{Destination: destination, State: state, Volumes: volumes, Restores: restores}, nil
 }
 
 func restoreAdvice(v sitebackup.VolumeStatus) string {
@@ -63,9 +67,13 @@ func (r reporter) warnings() (warnings []health.Warning) {
 	if err != nil {
 		return health.FromMessages(health.BackupFailing, "", "cannot read the state of the backups: "+err.Error())
 	}
+	if s.Destination == "" {
+		return nil
+	}
+	plan := newSchedule(r.settings.current())
 	warnings = slices.Concat(
-		health.FromMessages(health.BackupFailing, "", runProblem("backup", s.Backup, s.BackupScheduleFrom, r.schedule.backupInterval)),
-		health.FromMessages(health.BackupNotVerified, "", runProblem("verification", s.Verify, s.VerifyScheduleFrom, r.schedule.verifyInterval)),
+		health.FromMessages(health.BackupFailing, "", runProblem("backup", s.Backup, s.BackupScheduleFrom, plan.backupInterval)),
+		health.FromMessages(health.BackupNotVerified, "", runProblem("verification", s.Verify, s.VerifyScheduleFrom, plan.verifyInterval)),
 	)
 	if s.Owner != "" && s.Owner != r.runs.cluster() {
 		warnings = append(warnings, health.New(health.BackupFailing, "", "backups are stopped, because the destination belongs to another cluster ID").WithSubject("owner").

@@ -22,7 +22,7 @@ func TestStatus_ListsPVCWithoutDataUntilItIsBound(t *testing.T) {
 	f := newFixture(t)
 	update := func(cluster source, v sitebackup.VolumeStatus) sitebackup.Status {
 		f.summary.source = cluster
-		must(t, f.summary.writeVolumes(t.Context(), map[string]sitebackup.VolumeStatus{v.Key(): v}))
+		must(t, f.summary.writeVolumes(t.Context(), f.runs.Destination(), map[string]sitebackup.VolumeStatus{v.Key(): v}))
 		return f.await(sitebackup.Run{}, nil)
 	}
 	s := update(sourceWithoutData{f}, sitebackup.VolumeStatus{Claim: sitebackup.Claim{Namespace: "shop", Name: "data"}, UID: "before-the-restore", LastGoodSet: "older"})
@@ -36,7 +36,7 @@ func TestStatus_PrefersOwnSetToThatOfALaterPVCWithTheSameName(t *testing.T) {
 	f := newFixtureWithoutRestic(t)
 	f.summary.source = sourceWithoutData{f}
 	claim := sitebackup.Claim{Namespace: "shop", Name: "data"}
-	must(t, f.summary.writeVolumes(t.Context(), map[string]sitebackup.VolumeStatus{
+	must(t, f.summary.writeVolumes(t.Context(), f.runs.Destination(), map[string]sitebackup.VolumeStatus{
 		"own":   {Claim: claim, UID: "data", LastGoodSet: "own", LastGood: time.Unix(1, 0)},
 		"later": {Claim: claim, UID: "later", LastGoodSet: "later", LastGood: time.Unix(2, 0)},
 	}))
@@ -47,7 +47,7 @@ func TestWarnings_OmitTheFailedBackupOfARestoredSnapshot(t *testing.T) {
 	f := newFixtureWithoutRestic(t)
 	run, err := f.runs.Begin(t.Context(), operation.Backup, "a", false)
 	must(t, err)
-	must(t, f.runs.save(t.Context(), operation.Backup, finished(run, nil, sitebackup.ErrFull)))
+	must(t, f.runs.save(t.Context(), f.runs.Destination(), operation.Backup, finished(run, nil, sitebackup.ErrFull)))
 	r := f.reporter()
 	wantText(t, r.warnings(), "the last backup failed")
 	r.runs.ClusterID = func() uint64 { return f.runs.ClusterID() + 1 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
-	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -24,10 +23,11 @@ const (
 
 // summary keeps the records in the store in line with the destination and the PVCs.
 type summary struct {
-	runs   Runs
-	source source
-	open   func(context.Context, sitebackup.Access) (session, error)
-	log    *slog.Logger
+	settings settings
+	runs     Runs
+	source   source
+	open     func(context.Context, sitebackup.Access) (session, error)
+	log      *slog.Logger
 
 	mu       sync.Mutex
 	lastRead time.Time // It is zero while the destination must be read again.
@@ -35,18 +35,34 @@ type summary struct {
 	stopPeriodic atomic.Pointer[context.CancelFunc]
 }
 
-// maintain rebuilds the records, and then updates them until ctx ends.
+// maintain rebuilds the records at its start and after each change of the settings, and updates them until ctx ends.
 func (m *summary) maintain(ctx context.Context) {
-	m.syncPeriodically(ctx, 0)
-	for delay.Sleep(ctx, claimSyncInterval) {
-		m.syncPeriodically(ctx, destinationSyncInterval)
+	for maxAge := time.Duration(0); ; {
+		_, changed := m.settings()
+		m.syncPeriodically(ctx, maxAge, changed)
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+			maxAge = 0
+		case <-time.After(claimSyncInterval):
+			maxAge = destinationSyncInterval
+		}
 	}
 }
 
-func (m *summary) syncPeriodically(ctx context.Context, maxAge time.Duration) {
+// syncPeriodically gives up when the settings change, because it may be waiting for a destination that is gone.
+func (m *summary) syncPeriodically(ctx context.Context, maxAge time.Duration, changed <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	m.stopPeriodic.Store(&cancel)
+	go func() {
+		select {
+		case <-changed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	m.sync(ctx, maxAge)
 }
 
@@ -81,7 +97,7 @@ func (m *summary) syncFromStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return m.writeVolumes(ctx, stored)
+	return m.writeVolumes(ctx, m.settings.destination(), stored)
 }
 
 func (m *summary) readDestination(ctx context.Context) error {
@@ -93,7 +109,7 @@ func (m *summary) readDestination(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.writeVolumes(ctx, volumeHistory(sets)), m.runs.update(ctx, func(state *sitebackup.State) {
+	return errors.Join(m.writeVolumes(ctx, s.destination, volumeHistory(sets)), m.runs.updateAt(ctx, s.destination, func(state *sitebackup.State) {
 		state.RecoveryKeyOutdated = s.recoveryKeyOutdated
 		state.LastGoodSet, state.LastGood, state.DamagedSets = "", time.Time{}, nil
 		for _, set := range sets {
@@ -129,10 +145,13 @@ func volumeHistory(sets []sitebackup.SetInfo) map[string]sitebackup.VolumeStatus
 }
 
 // writeVolumes stores a record for each existing volume, from what is known about it, and deletes the other records.
-func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.VolumeStatus) error {
-	in, err := m.source.inventory(ctx)
-	if err != nil {
-		return err
+func (m *summary) writeVolumes(ctx context.Context, destination string, known map[string]sitebackup.VolumeStatus) error {
+	var in inventory // A site without a destination has no records.
+	if destination != "" {
+		var err error
+		if in, err = m.source.inventory(ctx); err != nil {
+			return err
+		}
 	}
 	stored, err := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
 	if err != nil {
@@ -141,6 +160,7 @@ func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.
 	history := map[[2]string]sitebackup.VolumeStatus{}
 	lastGoodByName := map[string]sitebackup.VolumeStatus{}
 	for _, s := range known {
+		s = s.At(destination)
 		history[[2]string{s.Key(), s.UID}] = s
 		if newest := lastGoodByName[s.Key()]; newest.LastGoodSet == "" || s.LastGood.After(newest.LastGood) {
 			lastGoodByName[s.Key()] = s
@@ -152,7 +172,7 @@ func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.
 	}
 	for _, v := range in.volumes() {
 		s := history[[2]string{v.Key(), v.UID}]
-		s.Claim, s.UID = v.Claim, v.UID
+		s.Claim, s.UID, s.Describes = v.Claim, v.UID, destination
 		// Opting out ends the warning without another backup, and opting in brings the metric back.
 		if v.Outcome == sitebackup.Excluded {
 			s.Outcome, s.Reason = v.Outcome, v.Reason

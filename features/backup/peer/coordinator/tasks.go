@@ -92,12 +92,12 @@ func (s *taskSlot) ifIdle(f func() error) error {
 var errNotLeading = errors.New("the leader is not ready for backups: see `controld status`, and try again")
 
 // acquire returns a task that the caller must finish. It waits briefly for a new leader to start its tasks, and for a
-// task that has just stored its result.
+// task that has just stored its result or lost its destination.
 func (s *taskSlot) acquire(ctx context.Context, title string) (*task, error) {
 	for started := time.Now(); ; {
 		t, err := s.tryAcquire(title)
 		limit := time.Second
-		if errors.Is(err, errNotLeading) {
+		if running := s.running(); errors.Is(err, errNotLeading) || running != nil && errors.Is(context.Cause(running.ctx), errDestinationChanged) {
 			limit = 15 * time.Second
 		}
 		if err == nil || time.Since(started) > limit || !delay.Sleep(ctx, 50*time.Millisecond) {
@@ -127,6 +127,8 @@ func (t *task) explain(err error) error {
 		return err
 	case errors.Is(context.Cause(t.ctx), errCancelled):
 		return errCancelled
+	case errors.Is(context.Cause(t.ctx), errDestinationChanged):
+		return errDestinationChanged
 	}
 	return errInterrupted
 }

@@ -37,7 +37,7 @@ func (c *coordinator) verify(ctx context.Context, id string, scheduled bool) (si
 			if err != nil || len(selected) != len(all) {
 				return problems, err
 			}
-			return problems, c.runs.update(ctx, func(s *sitebackup.State) { s.VerifyScheduleFrom = time.Now().UTC() })
+			return problems, c.runs.updateAt(ctx, s.destination, func(s *sitebackup.State) { s.VerifyScheduleFrom = time.Now().UTC() })
 		}, err
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
@@ -59,8 +60,18 @@ func (d destinationReader) dumpSnapshot(ctx context.Context, id string, w io.Wri
 func (d destinationReader) runJob(ctx context.Context, node string, job sitebackup.Job, progress func(sitebackup.Progress)) error {
 	return d.withSession(ctx, func(s *access.Session) error {
 		_, err := s.RunJob(ctx, node, job, progress)
+		if err != nil && lacksData(ctx, s, job.Restore.Data) { // Each attempt uses the destination that is current at its start.
+			return fmt.Errorf("%s lacks this set's data (if the backup destination was changed, configure the earlier one again): %w", s.Destination, err)
+		}
 		return err
 	})
+}
+
+func lacksData(ctx context.Context, s *access.Session, data sitebackup.Data) bool {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	snapshots, err := s.Snapshots(ctx, data.Repository)
+	return err == nil && !slices.Contains(snapshots, data.Snapshot)
 }
 
 func (m *Manager) findSet(ctx context.Context, query sitebackup.SetQuery) (found sitebackup.SetInfo, err error) {

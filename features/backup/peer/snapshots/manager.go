@@ -20,15 +20,25 @@ type Manager struct {
 	schedule *snapshot.Schedule
 }
 
-// New returns a Manager. It fills in the Origin, Ready and Uploads fields of schedule.
+// New returns a Manager. It fills in the Settings, Origin, Ready and Uploads fields of schedule.
 func New(p *feature.Peer, schedule snapshot.Config) (*Manager, error) {
 	m := &Manager{Peer: p}
 	schedule.Origin, schedule.Ready, schedule.Uploads = m.Origin, m.storeCaughtUp, p.Raft.IsLeader
+	schedule.Settings = m.settings
 	var err error
 	if m.schedule, err = snapshot.New(schedule); err != nil {
 		return nil, err
 	}
 	return m, nil
+}
+
+func (m *Manager) settings() (snapshot.Settings, <-chan struct{}) {
+	config, changed := m.CurrentConfig()
+	settings := snapshot.Settings{Interval: time.Duration(config.SnapshotInterval), Keep: config.SnapshotKeep}
+	if !m.Identity.Alone { // A restore drill must not store or delete snapshots at production's destinations.
+		settings.Destinations = snapshot.Destinations(&config)
+	}
+	return settings, changed
 }
 
 // Status returns the state of the schedule for `controld status`.
