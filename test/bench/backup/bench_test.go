@@ -38,7 +38,8 @@ backupVerifyInterval: 0s
 backupFreezeTimeout: 10m
 END
 (umask 077; controld recovery-key >/root/recovery.key)
-systemctl restart controld noded`
+systemctl reload controld
+systemctl restart noded`
 
 const workloadManifest = `
 apiVersion: v1

@@ -94,7 +94,7 @@ func (s site) runSchedule(t *testing.T, d destination) {
 	s.writeRandom(t, 8)
 	manual := s.backUp(t)
 	s.writeRandom(t, 1)
-	s.useDestination(t, d, "backupInterval: 1m\nbackupVerifyInterval: 1m\nbackupKeep: 1\n")
+	s.useDestination(t, d, everyMinute)
 	succeededAfter := func(run *sb.Run, after time.Time) bool {
 		return run != nil && run.Scheduled && run.Phase == sb.PhaseSucceeded && len(run.Problems) == 0 && !run.Started.Before(after)
 	}

@@ -18,9 +18,11 @@ import (
 )
 
 const (
-	noSchedule = "backupInterval: 0s\nbackupVerifyInterval: 0s\nbackupKeep: 100\n"
+	// Each of these has all keys that any of them changes, because a key that is left out keeps its value.
+	noSchedule  = "backupInterval: 0s\nbackupVerifyInterval: 0s\nbackupKeep: 100\nbackupMiBPerSecond: 0\n"
+	everyMinute = "backupInterval: 1m\nbackupVerifyInterval: 1m\nbackupKeep: 1\nbackupMiBPerSecond: 0\n"
 	// The bandwidth limit makes a transfer of slowMiB last long enough to be interrupted.
-	manualSettings = noSchedule + "backupMiBPerSecond: 2\n"
+	manualSettings = "backupInterval: 0s\nbackupVerifyInterval: 0s\nbackupKeep: 100\nbackupMiBPerSecond: 2\n"
 	slowMiB        = 64
 
 	diskPath      = "/mnt/backup"
@@ -40,15 +42,12 @@ type destination interface {
 	damage(t *testing.T, pack string)
 }
 
-// useDestination configures and initializes a destination. It restarts controld only if the configuration changes.
+// useDestination configures and initializes a destination. Only one peer gets the settings and the credentials.
 func (s site) useDestination(t *testing.T, d destination, settings string) {
 	t.Helper()
 	s.shareFile(t, "settings", settings+d.start(t))
-	testbed.Must(t, testbed.InParallel(s.Peers(), func(h testbed.Host) error {
-		_, err := h.Try("if ! grep ^backup /etc/controld/controld.yaml | cmp -s - /srv/files/settings; then\n" + configureScript + "\nsystemctl restart controld; fi")
-		return err
-	}))
 	s.AwaitHealthy(t)
+	s.operator.Run(t, configureScript+"\nsystemctl reload controld")
 	// A failed step may have left a run behind.
 	s.operator.Run(t, "controld backup cancel; controld backup init --recovery-key "+recoveryKey)
 }

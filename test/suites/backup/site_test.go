@@ -54,7 +54,7 @@ func (s site) restoreSite(t *testing.T, d destination) {
 	}
 	s.Local(t, `mkdir -p "$TRIPOD_FILES/bundle"; tar -xf "$1" -C "$TRIPOD_FILES/bundle" --strip-components 1`, s.Bundle(t))
 	s.operator.Run(t, "/srv/files/bundle/setup; apt-get install -y -qq -o Dpkg::Options::=--force-unsafe-io controld kubectl")
-	s.shareFile(t, "settings", noSchedule+d.start(t))
+	s.shareFile(t, "settings", d.start(t)) // The set has the other settings.
 	s.operator.Run(t, configureScript)
 	// The supply has a mount of its own, as on a separate disk, and an earlier restore was killed.
 	s.operator.Run(t, "cd /var/lib/controld; mkdir -p supply .restore-killed/data; mountpoint -q supply || mount --bind supply supply")
@@ -83,9 +83,8 @@ func (s site) checkRestoredSite(t *testing.T) {
 	for _, h := range s.Nodes() {
 		s.operator.Run(t, "cat /var/lib/controld/restored-hosts/"+h.Name()+"/etc/noded/noded.yaml", "evictionHard")
 	}
-	for _, h := range s.Peers() {
-		s.operator.Run(t, "grep ^backup /var/lib/controld/restored-hosts/"+h.Name()+"/etc/controld/controld.yaml | diff - /srv/files/settings")
-	}
+	s.operator.Run(t, "cat /var/lib/controld/restored-hosts/"+s.Host(1).Name()+"/etc/controld/controld.yaml", "backupKeep: 100")
+	s.operator.Run(t, "controld config", "backupKeep: 100")
 }
 
 // upgradeApplication checks that an application without a package was not pruned, and can still be changed.

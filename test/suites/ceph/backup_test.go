@@ -83,18 +83,14 @@ func useBackupDirectory(t *testing.T) {
 	operator := bed.Host(1)
 	// The directory is on a real file system, but controld may write only below /mnt.
 	operator.Run(t, "install -d -m 700 -o controld "+dir+"; mountpoint -q /mnt/backup || mount --mkdir --bind "+dir+" /mnt/backup")
-	for _, h := range bed.Peers() {
-		h.Run(t, fmt.Sprintf(`sed -i /^backup/d /etc/controld/controld.yaml
-			printf 'backupInterval: 0s\nbackupVerifyInterval: 0s\nbackupDirectory: {peer: %s, path: /mnt/backup}\n' >>/etc/controld/controld.yaml
-			systemctl restart controld`, operator.Name()))
-	}
-	t.Cleanup(func() { // A reboot in a later step would unmount the destination.
-		for _, h := range bed.Peers() {
-			h.Run(t, "sed -i /^backup/d /etc/controld/controld.yaml; systemctl restart controld")
-		}
+	configure := func(directory string) {
 		bed.AwaitHealthy(t)
-	})
-	bed.AwaitHealthy(t)
+		operator.Run(t, fmt.Sprintf(`sed -i /^backup/d /etc/controld/controld.yaml
+			printf 'backupInterval: 0s\nbackupVerifyInterval: 0s\nbackupDirectory: %s\n' >>/etc/controld/controld.yaml
+			systemctl reload controld`, directory))
+	}
+	configure("{peer: " + operator.Name() + ", path: /mnt/backup}")
+	t.Cleanup(func() { configure("{}") }) // A reboot in a later step would unmount the destination.
 	operator.Run(t, "[ -e "+key+" ] || controld recovery-key --yes --recovery-key-file "+key)
 	operator.Await(t, "controld backup init --recovery-key "+key)
 }

@@ -77,11 +77,13 @@ func runThenClose(closeTestbed func(failed bool) error, run func() error) error 
 
 func preparePeers(ctx context.Context, bed *testbed.Testbed) error {
 	for _, peer := range bed.Peers() {
-		if _, err := peer.Exec(ctx, nil, stateDiskScript+fmt.Sprintf(backupScript, bed.Host(driver.BackupPeer))); err != nil {
+		if _, err := peer.Exec(ctx, nil, stateDiskScript); err != nil {
 			return err
 		}
 	}
-	return nil
+	first := bed.Host(driver.BackupPeer) // It creates the cluster, and the other peers inherit its settings.
+	_, err := first.Exec(ctx, nil, fmt.Sprintf(backupScript, first))
+	return err
 }
 
 // buildPackages also runs on a reused fleet, whose earlier schedules may have had no upgrade.

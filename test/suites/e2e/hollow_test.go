@@ -39,13 +39,20 @@ func TestHollowNodes_MatchNoded(t *testing.T) {
 	}
 	o.OtherPods = len(pods.Items)
 
+	// This is the procedure of 0.2.0, which must keep working. auditLog needs it, because each peer has its own.
+	editAndRestartInTurn := func(edit string) {
+		for peer := 1; peer <= 3; peer++ {
+			in(t, peer, edit+" && systemctl restart controld")
+		}
+	}
 	t.Cleanup(func() {
-		runOnHosts(t, "sed -i /node-requests/d "+config+" && systemctl restart controld && rm -f "+policy+" "+auditLog, 1, 2, 3)
+		editAndRestartInTurn(`sed -i /node-requests/d ` + config + ` && echo 'auditPolicy: ""' >>` + config)
+		runOnHosts(t, "sed -i /^auditPolicy/d "+config+" && rm -f "+policy+" "+auditLog, 1, 2, 3)
 		in(t, host, "systemctl start noded")
 		whole(t)
 	})
-	runOnHosts(t, fmt.Sprintf("echo '%s' >%[2]s && chmod 644 %[2]s && printf 'auditPolicy: %[2]s\\nauditLog: %s\\n' >>%s && systemctl restart controld",
-		hollownode.AuditPolicy(o.Node), policy, auditLog, config), 1, 2, 3)
+	editAndRestartInTurn(fmt.Sprintf("echo '%s' >%[2]s && chmod 644 %[2]s && printf 'auditPolicy: %[2]s\\nauditLog: %s\\n' >>%s",
+		hollownode.AuditPolicy(o.Node), policy, auditLog, config))
 	whole(t)
 	in(t, host, "systemctl stop noded")
 	o.Since = time.Now()

@@ -78,22 +78,13 @@ func TestCISAudit_ReportsEachUndoneControl(t *testing.T) {
 	file := func(control, command, bad, good, path string) change {
 		return change{control, command + " " + bad + " " + path, command + " " + good + " " + path}
 	}
-	setting := func(control, daemon, line string) change {
-		rest := fmt.Sprintf("/etc/%[1]s/%[1]s.yaml; systemctl restart %[1]s", daemon)
-		return change{control, "echo '" + line + "' >>" + rest, "sed -i '$d' " + rest}
-	}
 	for _, c := range []change{
 		file("1.1.11", "chmod", "755", "700", "/var/lib/controld"),
+		file("1.1.11", "chmod", "755", "700", "/var/lib/controld/site"),
 		file("1.1.14", "chown", "nobody", "root", "/etc/controld/admin.kubeconfig"),
 		file("4.1.1", "chmod", "644", "600", "/usr/lib/systemd/system/noded.service"),
 		file("4.1.6", "chown", "nobody", "root", "/var/lib/noded/pki/client.pem"),
-		setting("1.2.1", "controld", "authenticationConfig: /etc/controld/anonymous.yaml"),
-		setting("1.2.1", "controld", "authenticationConfig: /etc/controld/metrics.yaml"),
-		setting("1.2.10", "controld", "enableAdmissionPlugins: [AlwaysAdmit]"),
-		setting("1.2.13", "controld", "disableAdmissionPlugins: [NamespaceLifecycle]"),
-		setting("3.2.2", "controld", "auditPolicy: /etc/controld/bodies.yaml"),
-		setting("5.2.1", "controld", "disableAdmissionPlugins: [PodSecurity]"),
-		setting("4.2.13", "noded", "podPidsLimit: 0"),
+		{"4.2.13", "echo 'podPidsLimit: 0' >>/etc/noded/noded.yaml; systemctl restart noded", "sed -i '$d' /etc/noded/noded.yaml; systemctl restart noded"},
 	} {
 		t.Logf("undoing control %s", c.control)
 		target.Run(t, c.undo)
@@ -101,6 +92,31 @@ func TestCISAudit_ReportsEachUndoneControl(t *testing.T) {
 			t.Errorf("control %s: got the hosts %v, want only %s", c.control, got, name)
 		}
 		target.Run(t, c.restore)
+		awaitCISFailures(t)
+	}
+
+	// A site-wide key reaches all peers, which restart by themselves. Only its default resets it.
+	set := func(key, value string) {
+		target.Run(t, fmt.Sprintf("sed -i /^%s:/d /etc/controld/controld.yaml; echo '%[1]s: %s' >>/etc/controld/controld.yaml", key, value))
+		target.Await(t, "systemctl reload controld")
+	}
+	for _, c := range []struct{ control, key, bad, good string }{
+		{"1.2.1", "authenticationConfig", "/etc/controld/anonymous.yaml", `""`},
+		{"1.2.1", "authenticationConfig", "/etc/controld/metrics.yaml", `""`},
+		{"1.2.10", "enableAdmissionPlugins", "[AlwaysAdmit]", "[]"},
+		{"1.2.13", "disableAdmissionPlugins", "[NamespaceLifecycle]", "[]"},
+		{"3.2.2", "auditPolicy", "/etc/controld/bodies.yaml", `""`},
+		{"5.2.1", "disableAdmissionPlugins", "[PodSecurity]", "[]"},
+	} {
+		t.Logf("undoing control %s", c.control)
+		set(c.key, c.bad)
+		poll.UntilNoError(t, 3*time.Minute, "the control fails on all peers", func() error {
+			if got := awaitCISFailures(t, c.control)[c.control].Findings[0].Hosts; len(got) != 3 {
+				return fmt.Errorf("got the hosts %v, want three", got)
+			}
+			return nil
+		}, poll.Every(2*time.Second))
+		set(c.key, c.good)
 		awaitCISFailures(t)
 	}
 
