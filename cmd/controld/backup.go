@@ -29,8 +29,8 @@ func backupCommand(f *flags) *cobra.Command {
 		Short: "Back up and restore the site with its volumes and images",
 		Long: "A backup set holds a cluster snapshot, the data of the local volumes, the supply\n" +
 			"and the hosts' configuration files. Set backupDirectory, backupS3 or backupSSH\n" +
-			"in controld.yaml on every peer, restart controld, and run `controld backup init`\n" +
-			"once. By default, the leader then creates a set every day.",
+			"in controld.yaml on one peer, run `systemctl reload controld`, and then run\n" +
+			"`controld backup init`. By default, the leader then creates a set every day.",
 		Example: `  controld backup init --recovery-key recovery.key
   controld backup create
   controld backup list`,

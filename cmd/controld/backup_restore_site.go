@@ -160,9 +160,10 @@ func (r *siteRestore) finish(c *cobra.Command) error {
 	}
 	fmt.Fprintf(cli.ProgressWriter(c), `
 Next steps:
-%s  1. Copy the settings that you need, such as storage pools, from the old hosts' files in
+%s  1. Copy each host's own settings, such as storage pools, from the old hosts' files in
      %s. They are not applied.
-  2. Join the peers and nodes, and set the nodes' labels and taints. Each peer needs the backup settings.
+     The site-wide settings came with the set. Show them with: controld config
+  2. Join the peers and nodes, and set the nodes' labels and taints. They inherit the site's settings.
   3. Update AddressPools and workloads that name old addresses or hosts.
   4. Follow the restore of the volumes with: controld backup status
   5. Resume backups with: controld backup init --recovery-key FILE --take-over

@@ -12,7 +12,7 @@ import (
 
 func TestSaveStale_WritesTheGivenStateUnlessItIsEmpty(t *testing.T) {
 	dir, empty, held := t.TempDir(), store.New(store.Options{}), sampleKubernetesStore(t)
-	s, err := New(Config{Dir: dir, Store: empty, Log: slog.New(slog.DiscardHandler)})
+	s, err := New(Config{Settings: fixed(0, 0), Dir: dir, Store: empty, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

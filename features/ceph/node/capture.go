@@ -127,7 +127,7 @@ func (d backupDriver) takeSnapshots(ctx context.Context, request sitebackup.Capt
 		}
 	}
 	// The time limit also bounds how long the pods wait for their post hooks.
-	timeout := fmt.Errorf("the snapshots in Ceph took longer than backupFreezeTimeout (%v): see `controld storage`, or raise it in controld.yaml", request.FreezeTimeout)
+	timeout := fmt.Errorf("the snapshots in Ceph took longer than backupFreezeTimeout (%v): see `controld storage`, or raise it in controld.yaml on one peer and run `systemctl reload controld`", request.FreezeTimeout)
 	limited, cancel := context.WithTimeout(ctx, request.FreezeTimeout)
 	defer cancel()
 	snapshot := func(ctx context.Context) error {

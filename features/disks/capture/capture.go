@@ -28,7 +28,7 @@ func (d *Driver) Capture(ctx context.Context, req sitebackup.CaptureRequest) (si
 	g := new(group)
 	c, err := d.capture(ctx, g, req)
 	if errors.Is(err, freeze.ErrTimeout) {
-		err = fmt.Errorf("the volumes cannot be captured within backupFreezeTimeout (%v): raise it in controld.yaml, use a pool on xfs or thin LVM, "+
+		err = fmt.Errorf("the volumes cannot be captured within backupFreezeTimeout (%v): raise it in controld.yaml on one peer and run `systemctl reload controld`, use a pool on xfs or thin LVM, "+
 			"or write a dump with a backup hook and annotate the PVC with %s=true", req.FreezeTimeout, sitebackup.LiveCopyAnnotation)
 	}
 	if err != nil {

@@ -21,7 +21,7 @@ func (s *State) Feature(p *feature.Peer, nextStart func() error, answersAt func(
 ) feature.Feature {
 	client := func() (dynamic.Interface, error) { return clientWithQuorum(p) }
 	service := &Service{
-		State: s, Raft: p.Raft, Config: p.Config, Records: p.Records,
+		State: s, Raft: p.Raft, Config: p.CurrentConfig, Records: p.Records,
 		ListHosts: p.ListHosts, API: client, APINames: p.PKI.APINames, Operations: p.Operations, CheckCeph: checkCeph,
 	}
 	local := &PeerUpdater{State: s, Raft: p.Raft, Config: p.Config, Ready: p.Readiness.Ready, CheckNextStart: nextStart, Log: p.Log}

@@ -94,13 +94,13 @@ func isGeneratedEndpointSlice(object *unstructured.Unstructured) bool {
 		object.GetNamespace() == "default" && object.GetName() == "kubernetes")
 }
 
-// settingReferences lists the settings of this peer that name an old address and that UpdateFiles does not edit.
+// settingReferences lists the settings that name an old address and that UpdateFiles does not edit.
 func settingReferences(cfg peer.Config, apiNames []string, mapping addressmap.Mapping) (found []string) {
 	for _, setting := range []struct{ name, value string }{
-		{"snapshotS3.endpoint in controld.yaml", cfg.SnapshotS3.Endpoint},
-		{"snapshotSSH.address in controld.yaml", cfg.SnapshotSSH.Address},
-		{"backupS3.endpoint in controld.yaml", cfg.BackupS3.Endpoint},
-		{"backupSSH.address in controld.yaml", cfg.BackupSSH.Address},
+		{"snapshotS3.endpoint", cfg.SnapshotS3.Endpoint},
+		{"snapshotSSH.address", cfg.SnapshotSSH.Address},
+		{"backupS3.endpoint", cfg.BackupS3.Endpoint},
+		{"backupSSH.address", cfg.BackupSSH.Address},
 		{"The list of `controld certificates names`", strings.Join(apiNames, " ")},
 	} {
 		if address := findOldAddress(setting.value, mapping); address != "" {

@@ -32,9 +32,10 @@ var errNotRejoined = errors.New("the peer has not rejoined since the restore")
 
 // Service serves `controld readdress` on the admin socket. It needs no quorum. All fields except CheckCeph are required.
 type Service struct {
-	State      *State
-	Raft       Raft
-	Config     peer.Config
+	State *State
+	Raft  Raft
+	// Config is feature.Peer.CurrentConfig.
+	Config     func() (peer.Config, <-chan struct{})
 	Records    records.Store
 	Operations *operations.Registry
 	ListHosts  func(context.Context) (hostclient.Hosts, error)
@@ -304,7 +305,8 @@ func (s *Service) addManualSteps(ctx context.Context, status *readdressapi.Readd
 		objects, err = objectReferences(ctx, client, mapping)
 	}
 	names, namesErr := s.APINames()
-	status.Manual = append(settingReferences(s.Config, names, mapping), objects...)
+	config, _ := s.Config()
+	status.Manual = append(settingReferences(config, names, mapping), objects...)
 	if err = errors.Join(err, namesErr); err != nil {
 		status.Notes = append(status.Notes, fmt.Sprintf("Load balancers and other objects with old addresses may be missing from this report: %v.", err))
 	}

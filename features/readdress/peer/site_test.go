@@ -148,7 +148,7 @@ func (p *sitePeer) client() (dynamic.Interface, error) {
 
 func (p *sitePeer) service() *Service {
 	return &Service{
-		State: p.State, Raft: p, Config: p.Config, Records: p.records, API: p.client, APINames: func() ([]string, error) { return nil, nil },
+		State: p.State, Raft: p, Config: func() (peer.Config, <-chan struct{}) { return p.Config, nil }, Records: p.records, API: p.client, APINames: func() ([]string, error) { return nil, nil },
 		ListHosts: func(context.Context) (hostclient.Hosts, error) { return hostclient.Hosts{}, nil },
 	}
 }

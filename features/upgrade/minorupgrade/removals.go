@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
 	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/internal/kube/apisupport"
@@ -54,7 +55,7 @@ func (c *removalCheck) removes(apiVersion, kind string) bool {
 }
 
 func (c *removalCheck) checkSettings() error {
-	const nextStep = "remove it from controld.yaml, and restart controld there"
+	const nextStep = "set that key to a value without it, or to an empty one, " + peer.HowToSet
 	reports, err := records.List[peerReport](c.Records, reportsPrefix)
 	for _, member := range c.Raft.Members() {
 		r, found := reports[member.ID.String()]
@@ -68,7 +69,7 @@ func (c *removalCheck) checkSettings() error {
 		}
 		for _, unmet := range c.to.UnmetDependencies(r.FeatureGates) {
 			c.fail(fmt.Sprintf("peer %s would have the feature gate %s", member.Name, unmet),
-				"set both gates alike in controld.yaml, and restart controld there")
+				"set both gates alike "+peer.HowToSet)
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.RuntimeConfig)) {
 			known := c.from.Served[name] != nil || c.from.StorageOnly[name] != nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/backup/configfiles"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -22,11 +23,15 @@ import (
 
 var peerConfigDir = filepath.Dir(peer.DefaultConfigPath)
 
-// configFiles returns this peer's configuration directory, and the files elsewhere that its configuration names.
+// configFiles returns this peer's configuration directory, and the files elsewhere that its configuration names. It
+// leaves out the peer's copy of the site's settings, which the snapshot has.
 func (s Site) configFiles(context.Context) ([]sitebackup.ConfigFile, error) {
 	c := s.Config
 	named := []string{s.ConfigPath, c.EncryptionConfig, c.AuditPolicy, c.AuditWebhook, c.AuthenticationConfig, c.AuthenticationWebhook, c.AuthorizationConfig, c.AdmissionConfig, c.SchedulerConfig}
-	return configfiles.Read(peerConfigDir, slices.DeleteFunc(named, func(name string) bool { return !filepath.IsAbs(name) })...)
+	named = slices.DeleteFunc(named, func(name string) bool {
+		return !filepath.IsAbs(name) || strings.HasPrefix(name, siteconfig.Dir(c.StateDir)+"/")
+	})
+	return configfiles.Read(peerConfigDir, named...)
 }
 
 func (s Site) stageHosts(ctx context.Context, dir string) (map[string]string, error) {

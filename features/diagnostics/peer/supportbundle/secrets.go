@@ -38,6 +38,7 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 		redactor.Allow(name)
 	}
 	addConfiguredCredentials(redactor, cfg)
+	addLocalSettings(redactor, cfg.StateDir)
 	// Each source is read even if an earlier one has failed, so that the redactor knows as many values as possible.
 	tokensErr := objects.eachValue(ctx, "/tripod/peer-tokens/", func(plain []byte) error {
 		var token struct {
@@ -51,7 +52,8 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 	})
 	applicationsErr := addHardenedApplications(ctx, redactor, objects)
 	cephErr := addCephKeys(ctx, redactor, objects)
-	firstErr := cmp.Or(tokensErr, applicationsErr, cephErr)
+	settingsErr := addStoredSettings(ctx, redactor, objects)
+	firstErr := cmp.Or(tokensErr, applicationsErr, cephErr, settingsErr)
 	for _, resource := range scannedResources {
 		err := objects.eachObject(ctx, resource, func(object runtime.Object) error {
 			addObject(redactor, object)

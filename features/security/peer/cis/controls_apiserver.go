@@ -7,14 +7,15 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/api/evidence"
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 const (
 	fixPackagedBuild = "No setting changes this. Reinstall the package on the host and restart its service."
 	fixCertificates  = "Check `controld certificates` and the host's clock, then restart the service on the host."
-	fixAuthorizers   = "List Node and RBAC in the authorizationConfig file, and remove authorizers and role bindings that give every user access."
-	fixEnablePlugin  = "Add the plugin to enableAdmissionPlugins in controld.yaml on each peer, and restart controld."
-	fixKeepPlugin    = "Remove the plugin from disableAdmissionPlugins in controld.yaml, and restart controld."
+	fixAuthorizers   = "Remove authorizers and role bindings that give every user access. Set authorizationConfig to a file that lists Node and RBAC " + peer.HowToSet + "."
+	fixEnablePlugin  = "Add the plugin to enableAdmissionPlugins " + peer.HowToSet + "."
+	fixKeepPlugin    = "Set disableAdmissionPlugins to a list without the plugin, or to [], " + peer.HowToSet + "."
 	fixAuditLog      = "Set auditLog in controld.yaml to a file, or remove the key, and restart controld."
 	fixEncryption    = "Run `controld harden` and check `controld encryption status`."
 )
@@ -24,7 +25,7 @@ var noEtcdClient = noCounterpart("the API server and the store are one process, 
 // apiServerControls is section 1.2.
 var apiServerControls = []control{
 	{"1.2.1", manual, "The API refuses anonymous requests, apart from health checks", onPeers(anonymousOnlyForHealth),
-		"Remove the anonymous section from the authenticationConfig file, and restart controld."},
+		"Set authenticationConfig to a file without the anonymous section " + peer.HowToSet + "."},
 	{"1.2.2", automated, "The API accepts no static tokens", onPeers(noTokenFile), fixPackagedBuild},
 	{"1.2.3", manual, "Services cannot claim external IPs", optionalPlugin("DenyServiceExternalIPs", "Services need spec.externalIPs"),
 		fixEnablePlugin},
@@ -36,7 +37,7 @@ var apiServerControls = []control{
 	{"1.2.9", manual, "The rate of Events is limited", optionalPlugin("EventRateLimit", "API Priority and Fairness is enough"),
 		fixEnablePlugin + " The plugin needs limits in the admissionConfig file."},
 	{"1.2.10", automated, "The AlwaysAdmit plugin is off", pluginState("AlwaysAdmit", false),
-		"Remove the plugin from enableAdmissionPlugins in controld.yaml, and restart controld."},
+		"Set enableAdmissionPlugins to a list without the plugin, or to [], " + peer.HowToSet + "."},
 	{"1.2.11", manual, "Pods must pull their images with their own credentials", optionalPlugin("AlwaysPullImages", "tenants may use each other's cached images"),
 		fixEnablePlugin + " Images that were only imported on nodes then stop working."},
 	{"1.2.12", automated, "The ServiceAccount plugin is on", pluginState("ServiceAccount", true), fixKeepPlugin},

@@ -2,11 +2,13 @@ package cis
 
 import (
 	"strings"
+
+	"github.com/tripod-cluster/tripod/api/peer"
 )
 
 const (
-	fixOIDC        = "Let people sign in through OIDC, with authenticationConfig in controld.yaml."
-	fixAuditPolicy = "Turn the audit log on. Correct the auditPolicy file, or remove that key and run `controld harden --profile cis`."
+	fixOIDC        = "Let people sign in through OIDC: set authenticationConfig " + peer.HowToSet + "."
+	fixAuditPolicy = "Turn the audit log on. Set auditPolicy to a corrected file " + peer.HowToSet + ". For the built-in policy, set it to \"\" and run `controld harden --profile cis`."
 )
 
 // authenticationAndAuditControls is section 3.

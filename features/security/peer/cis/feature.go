@@ -3,6 +3,7 @@ package cis
 import (
 	"context"
 	"path/filepath"
+	"slices"
 
 	"k8s.io/client-go/rest"
 
@@ -50,17 +51,28 @@ func (s Service) inspect(ctx context.Context) (*PeerState, error) {
 		return nil, err
 	}
 	inspector := PeerInspector{
-		StateDir: s.Config.StateDir, PKI: s.PKI, Kubeconfigs: []string{peer.AdminKubeconfig, kubeconfig.BreakGlassPath}, ConfigFiles: configFiles(s.Config),
+		StateDir: s.Config.StateDir, PKI: s.PKI, Kubeconfigs: []string{peer.AdminKubeconfig, kubeconfig.BreakGlassPath}, ConfigFiles: s.configFiles(),
 		Address: s.Identity.Address, APIPort: s.Config.APIPort, EtcdPort: s.Config.EtcdPort, RaftPort: s.Config.PeerPort,
 		Store: s.Store, Client: client, Options: options, LeaderTasks: s.LeaderTasks, ControllerConfig: s.ControllerConfig,
 	}
 	return inspector.Inspect(ctx)
 }
 
-// configFiles returns an empty path for each file that is not configured.
-func configFiles(c peer.Config) []string {
+// configFiles returns the files that are in effect, and those that controld.yaml names, which a reload would take.
+func (s Service) configFiles() []string {
+	current, _ := s.CurrentConfig()
+	paths := append(namedFiles(current), filepath.Dir(peer.DefaultConfigPath), peer.DefaultConfigPath)
+	if written, err := peer.LoadConfig(peer.DefaultConfigPath); err == nil { // The status reports an invalid file.
+		paths = append(paths, namedFiles(written)...)
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// namedFiles returns an empty path for each file that is not configured.
+func namedFiles(c peer.Config) []string {
 	return []string{
-		filepath.Dir(peer.DefaultConfigPath), peer.DefaultConfigPath, c.AuditPolicy, c.AuditWebhook, c.EncryptionConfig,
+		c.AuditPolicy, c.AuditWebhook, c.EncryptionConfig,
 		c.AuthenticationConfig, c.AuthenticationWebhook, c.AuthorizationConfig, c.AdmissionConfig, c.SchedulerConfig,
 		c.SnapshotS3.CAFile, c.SnapshotS3.AccessKeyFile, c.SnapshotS3.SecretKeyFile, c.SnapshotSSH.KeyFile,
 		c.BackupS3.CAFile, c.BackupS3.AccessKeyFile, c.BackupS3.SecretKeyFile, c.BackupSSH.KeyFile,

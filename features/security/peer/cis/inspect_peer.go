@@ -24,6 +24,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/evidence"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -95,7 +96,7 @@ func (i *PeerInspector) Inspect(ctx context.Context) (*PeerState, error) {
 	}
 	s := &PeerState{
 		UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Options: i.Options,
-		DataDirs:             evidence.Stat(i.StateDir, filepath.Join(i.StateDir, "raft")),
+		DataDirs:             append(evidence.Stat(i.StateDir, filepath.Join(i.StateDir, "raft")), evidence.StatExisting(siteconfig.Dir(i.StateDir))...),
 		PKIFiles:             evidence.StatTree(string(i.PKI)),
 		KubeconfigFiles:      evidence.StatExisting(i.Kubeconfigs...),
 		UnitFiles:            evidence.StatUnits(evidence.SystemdUnitDirs, "controld*"),

@@ -53,7 +53,7 @@ type Dependencies struct {
 	PrepareAPI func(ctx context.Context, dryRun bool) error
 	// HasRecoveryKey reports whether a recovery key can decrypt the cluster's sealed document.
 	HasRecoveryKey func() bool
-	// AdmissionConfig and PodSecurityDisabled come from this peer's controld.yaml.
+	// AdmissionConfig and PodSecurityDisabled come from the settings that this peer runs with.
 	AdmissionConfig     string
 	PodSecurityDisabled bool
 }

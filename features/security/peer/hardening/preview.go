@@ -43,7 +43,7 @@ func (m *Manager) previewCIS(ctx context.Context, r *securityapi.HardenResult) e
 		checks["seccomp"], checks["pid-limit"] = newSeccompCheck(nodes), pidLimit
 	}
 	if m.deps.PodSecurityDisabled || admission.Overridden {
-		r.Warnings = append(r.Warnings, "the profile does not change Pod Security, because controld.yaml disables it or sets its default level in admissionConfig")
+		r.Warnings = append(r.Warnings, "the profile does not change Pod Security, because disableAdmissionPlugins lists it or admissionConfig sets its default level: see `controld config`")
 	} else if checks["pod-security"], err = newPodSecurityCheck(ctx, kube, admission); err != nil {
 		return err
 	}
