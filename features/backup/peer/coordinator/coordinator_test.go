@@ -224,7 +224,9 @@ func TestCancel_StopsAScheduledBackupWhoseDestinationHangs(t *testing.T) {
 			}
 			return ctx.Err()
 		}
-		f.open = func(ctx context.Context, _ sitebackup.Access) (session, error) { return session{}, hangIn(ctx, "open") }
+		f.open = func(ctx context.Context, _ sitebackup.Access) (session, error) {
+			return session{destination: f.settings.destination()}, hangIn(ctx, "open")
+		}
 		started := make(chan error, 1)
 		go func() {
 			_, err := f.start(t.Context(), operation.Backup, true, func(ctx context.Context, _ session) (string, work, error) {
