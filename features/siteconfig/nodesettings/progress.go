@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -114,13 +116,28 @@ func (p Progress) Warnings() (warnings []health.Warning) {
 			"node %s has its own %s in noded.yaml, which wins over the site's value", own.Node, strings.Join(own.Keys, ", ")))
 	}
 	if len(p.Pending) > 0 {
-		warnings = append(warnings, health.New(health.NodeSettingsPending, "", "the site's node settings are not yet in effect on "+CountNodes(p.Pending)))
+		warnings = append(warnings, health.New(health.NodeSettingsPending, "", "the site's node settings are not yet in effect on "+countNodes(p.Pending)))
 	}
 	return health.Limit(warnings, maxListed)
 }
 
-// CountNodes returns the number of nodes with the first names, such as "2 nodes (a, b)".
-func CountNodes(names []string) string {
+// Conclude ends `controld config apply`. It prints the nodes that have yet to follow, and fails if one has refused.
+func (p Progress) Conclude(out io.Writer) error {
+	if len(p.Pending) > 0 {
+		fmt.Fprintf(out, "The node settings are not yet in effect on %s. `controld status` shows the progress and any refusal.\n", countNodes(p.Pending))
+	}
+	if len(p.Offline) > 0 {
+		fmt.Fprintf(out, "The node settings reach %s only after a return to Ready.\n", countNodes(p.Offline))
+	}
+	if len(p.Failed) == 0 {
+		return nil
+	}
+	refusals := health.Messages(Progress{Failed: p.Failed}.Warnings())
+	return errors.New(strings.Join(refusals, "\n") + "\nThe rest of the file is applied. Change these values, or give the nodes an override")
+}
+
+// countNodes returns the number of nodes with the first names, such as "2 nodes (a, b)".
+func countNodes(names []string) string {
 	if len(names) == 1 {
 		return "1 node (" + names[0] + ")"
 	}

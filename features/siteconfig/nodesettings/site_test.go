@@ -241,6 +241,13 @@ func TestProgress_ComparesEachReportWithTheNodesLabels(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
+	var out strings.Builder
+	if err := got.Conclude(&out); err == nil || !strings.Contains(err.Error(), "node refusing") || !strings.Contains(out.String(), "2 nodes (relabelled, silent)") {
+		t.Errorf("got %v and %q, want the refusal and the pending nodes", err, &out)
+	}
+	if err := (Progress{Pending: got.Pending, Own: got.Own}).Conclude(&out); err != nil {
+		t.Errorf("got %v without a refusal, want no error", err)
+	}
 	problems := health.Messages(health.Problems(got.Warnings()))
 	if want := []string{"node refusing does not use the site's maxPods: too many"}; !slices.Equal(problems, want) || len(got.Warnings()) != 3 {
 		t.Errorf("got %+v, want the problem %q and two notes", got.Warnings(), want)
