@@ -51,7 +51,7 @@ type SiteConfig struct {
 	ControllerBurst int     `json:"controllerBurst,omitempty"`
 	// SchedulerConfig is the path of a KubeSchedulerConfiguration; empty: the
 	// defaults.
-	SchedulerConfig string `json:"schedulerConfig,omitempty" file:"yaml"`
+	SchedulerConfig string `json:"schedulerConfig,omitempty" file:"scheduler"`
 	// SnapshotInterval is how often a snapshot of the store is taken; 0 for never.
 	// SnapshotKeep of them are kept by each peer, and as many at each place
 	// on another machine.

@@ -86,7 +86,7 @@ func (c *capture) add(kind fileKind, dir, path, base string) (name string, err e
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}
-	if c.StateDir != "" && strings.HasPrefix(filepath.Clean(path), filepath.Join(c.StateDir, "pki")+"/") {
+	if kind.isProgram || c.StateDir != "" && strings.HasPrefix(filepath.Clean(path), filepath.Join(c.StateDir, "pki")+"/") {
 		return path, nil
 	}
 	name = kind.dir + "/" + base + kind.extension
@@ -98,6 +98,9 @@ func (c *capture) add(kind fileKind, dir, path, base string) (name string, err e
 		return "", err
 	}
 	content, err = kind.rewriteReferences(content, func(kind fileKind, named string) (string, error) {
+		if kind.isProgram && !strings.Contains(named, "/") { // It is looked up in PATH.
+			return named, nil
+		}
 		c.references++
 		name, err := c.add(kind, filepath.Dir(path), named, fmt.Sprintf("%s.%d", c.key, c.references))
 		if filepath.IsAbs(name) {
@@ -108,7 +111,7 @@ func (c *capture) add(kind fileKind, dir, path, base string) (name string, err e
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}
-	c.files[name] = File{Content: content, Reloaded: kind.reloaded, Fixed: kind.fixedPart(content)}
+	c.files[name] = File{Content: content, Reloaded: kind.reloaded, Fixed: kind.fixedPart(content), Credential: kind.credential}
 	return name, nil
 }
 

@@ -134,3 +134,23 @@ func TestNeedRestart_NotForWhatTheAPIServerReloads(t *testing.T) {
 		}
 	}
 }
+
+func TestInstall_FindsProgramsAndAnExtendersKey(t *testing.T) {
+	dir := t.TempDir()
+	for name, content := range map[string]string{
+		"hook": "users: [{user: {exec: {command: ./login}}}, {user: {exec: {command: login}}}]", "key": "the key",
+		"scheduler": "extenders: [{tlsConfig: {keyFile: " + dir + "/key}}]",
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	config := peer.Default()
+	config.AuditWebhook, config.SchedulerConfig = dir+"/hook", dir+"/scheduler"
+	installed, err := HostFileOf(config).Lines().Settings().Install(t.TempDir())
+	hook, _ := os.ReadFile(installed.AuditWebhook)
+	key, _ := os.ReadFile(filepath.Dir(installed.SchedulerConfig) + "/../secrets/schedulerConfig.1")
+	if err != nil || !strings.Contains(string(hook), "command: "+dir+"/login") || !strings.Contains(string(hook), "command: login") || string(key) != "the key" {
+		t.Errorf("got %q, %q and %v; want the host's own programs and a copy of the key", hook, key, err)
+	}
+}

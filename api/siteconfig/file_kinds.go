@@ -23,6 +23,9 @@ type fileKind struct {
 	dir, extension string
 	reloaded       bool
 	isDirectory    bool
+	credential     bool
+	// isProgram marks a command, which each host must have itself.
+	isProgram bool
 	// fixedKey is a top-level key of a reloaded file that the API server reads only at its start.
 	fixedKey string
 	// references has the kinds of the files that this one names, by YAML key in lower case.
@@ -31,8 +34,11 @@ type fileKind struct {
 
 // fileKinds is indexed by the tag file of a configuration field, or by a reference.
 var fileKinds = map[string]fileKind{
-	"plain":          {dir: FilesDir},
-	"secret":         {dir: SecretsDir, reloaded: true},
+	"plain":          {dir: FilesDir, credential: true},
+	"secret":         {dir: SecretsDir, credential: true, reloaded: true},
+	"fixed-secret":   {dir: SecretsDir, credential: true},
+	"program":        {isProgram: true},
+	"scheduler":      {dir: FilesDir, extension: ".yaml", references: map[string]string{"cafile": "plain", "certfile": "plain", "keyfile": "fixed-secret"}},
 	"yaml":           {dir: FilesDir, extension: ".yaml"},
 	"manifests":      {dir: FilesDir, isDirectory: true},
 	"authentication": {dir: FilesDir, extension: ".yaml", reloaded: true, fixedKey: "anonymous"},
@@ -43,7 +49,7 @@ var fileKinds = map[string]fileKind{
 	}},
 	"plugin": {dir: FilesDir, extension: ".yaml", references: map[string]string{"kubeconfigfile": "kubeconfig", "staticmanifestsdir": "manifests"}},
 	"kubeconfig": {dir: SecretsDir, extension: ".kubeconfig", references: map[string]string{
-		"certificate-authority": "plain", "client-certificate": "secret", "client-key": "secret", "tokenfile": "secret",
+		"certificate-authority": "plain", "client-certificate": "secret", "client-key": "secret", "tokenfile": "secret", "command": "program",
 	}},
 }
 

@@ -113,10 +113,12 @@ func (l Lines) WithReloadedFiles(reread Lines) Lines {
 // Baseline has, by key, the lines of a peer's file that the site has taken note of.
 type Baseline map[string]Mark
 
-// Mark has the digests of a line as it is written, and with its files. The latter is empty if they could not be read.
+// Mark has the digests of a line as it is written, with its files other than credentials, and with all its files. The
+// last two are empty if the files could not be read.
 type Mark struct {
-	Written string `json:"written"`
-	Setting string `json:"setting,omitempty"`
+	Written   string `json:"written"`
+	Documents string `json:"documents,omitempty"`
+	Setting   string `json:"setting,omitempty"`
 }
 
 // Baseline returns the baseline against which no line is edited.
@@ -125,7 +127,7 @@ func (l Lines) Baseline() Baseline {
 	for key, line := range l {
 		mark := Mark{Written: digest(line.Written)}
 		if line.Err == nil {
-			mark.Setting = digest(line.Setting)
+			mark.Documents, mark.Setting = digest(line.Setting.withoutCredentials()), digest(line.Setting)
 		}
 		baseline[key] = mark
 	}
@@ -139,6 +141,15 @@ func (l Lines) EditedSince(baseline Baseline) Lines {
 	return l.where(func(key string, _ Line) bool {
 		now, before := marks[key], baseline[key]
 		return now.Written != before.Written || now.Setting != "" && before.Setting != "" && now.Setting != before.Setting
+	})
+}
+
+// withoutRenewals leaves out the edited lines in which only a credential has changed, and which the site has moved on from.
+func (l Lines) withoutRenewals(baseline Baseline, site Settings) Lines {
+	marks := l.Baseline()
+	return l.where(func(key string, _ Line) bool {
+		now, before := marks[key], baseline[key]
+		return now.Written != before.Written || now.Documents != before.Documents || now.Documents == digest(site.Get(key).withoutCredentials())
 	})
 }
 

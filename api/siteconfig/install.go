@@ -68,7 +68,7 @@ type installer struct {
 
 // install writes a file with those that it names, and returns its path.
 func (i installer) install(kind fileKind, name string) (string, error) {
-	if filepath.IsAbs(name) {
+	if kind.isProgram || filepath.IsAbs(name) {
 		return name, nil
 	}
 	if !isFileName(name) {

@@ -72,18 +72,22 @@ func (r *Record) Set(changes Settings) Change {
 	if len(changes.destinations()) > 0 {
 		decided = append(decided, destinationKeys...)
 	}
-	for id, p := range r.Peers {
-		own := r.SettingsOf(id)
+	proven := Settings{} // The site had no value for an undecided key, so a trial returns to one with which a peer has served.
+	for _, id := range slices.Sorted(maps.Keys(r.Peers)) {
+		p, own := r.Peers[id], r.SettingsOf(id)
 		for key := range p.Undecided {
 			if slices.Contains(decided, key) {
 				change.Keys = append(change.Keys, key)
 				change.RestartKeys = append(change.RestartKeys, own.Only(key).NeedRestart(after.Only(key))...)
-				delete(previous, key) // The site had no value that all peers could return to.
+				if _, isProven := proven[key]; !isProven || own.Get(key).Equal(after.Get(key)) {
+					proven[key] = own.Get(key)
+				}
 			}
 		}
 		p.Undecided = p.Undecided.without(decided...)
 		r.SetPeer(id, p)
 	}
+	maps.Copy(previous, proven)
 	r.Settings, r.Previous = after, previous.Only(after.NeedRestart(after.With(previous))...)
 	change.Keys, change.RestartKeys = sortedSet(change.Keys), sortedSet(change.RestartKeys)
 	if len(change.RestartKeys) > 0 {

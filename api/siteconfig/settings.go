@@ -28,6 +28,8 @@ type File struct {
 	// Reloaded is set if the API server reads the file again while it runs, except for the part in Fixed.
 	Reloaded bool   `json:"reloaded,omitempty"`
 	Fixed    string `json:"fixed,omitempty"`
+	// Credential is set for a key, a token or a certificate, which may be renewed without an operator.
+	Credential bool `json:"credential,omitempty"`
 }
 
 // Settings has values by key. A missing key has its default. Methods return new maps.
@@ -77,6 +79,18 @@ func (s Setting) readAtStart() Setting {
 		}
 	}
 	return fixed
+}
+
+// withoutCredentials returns the part of a setting that an operator has written.
+func (s Setting) withoutCredentials() Setting {
+	files := maps.Clone(s.Files)
+	maps.DeleteFunc(files, func(_ string, file File) bool { return file.Credential })
+	return Setting{Value: s.Value, Files: files}
+}
+
+// HasSecrets reports whether one of the files may hold a secret.
+func (s Setting) HasSecrets() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(s.Files)), func(name string) bool { return strings.HasPrefix(name, SecretsDir+"/") })
 }
 
 // String describes a setting without the contents of its files. The checksum tells different contents apart, and is

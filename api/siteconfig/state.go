@@ -85,7 +85,11 @@ func (s State) BaselineOf(id string, lines Lines) Baseline {
 	baseline := Baseline{}
 	for _, p := range s.Record.Peers {
 		edited := lines.EditedSince(p.Baseline)
-		maps.Copy(baseline, lines.where(func(key string, _ Line) bool { _, isEdited := edited[key]; return !isEdited }).Baseline())
+		isKnown := func(key string, _ Line) bool {
+			_, isEdited := edited[key]
+			return !isEdited && p.Undecided[key].Value == nil // The site has no value for an undecided key.
+		}
+		maps.Copy(baseline, lines.where(isKnown).Baseline())
 	}
 	return baseline
 }
@@ -119,11 +123,13 @@ func (s State) Resolve(id string, lines Lines) Resolution {
 		own := Settings(nil).With(lines.Settings())
 		return Resolution{Stored: own, Wanted: own}
 	}
-	r := Resolution{Stored: s.Record.SettingsOf(id), Edits: lines.EditedSince(s.BaselineOf(id, lines))}
+	r, baseline := Resolution{Stored: s.Record.SettingsOf(id)}, s.BaselineOf(id, lines)
+	r.Edits = lines.EditedSince(baseline).withoutRenewals(baseline, r.Stored)
 	r.Wanted = r.Stored.With(r.Edits.Settings())
 	previous := s.Record.Previous
 	if edited := r.Stored.NeedRestart(r.Wanted); len(edited) > 0 {
 		previous, r.Trial.OwnEdits = r.Stored.Only(edited...), true
+		maps.Copy(previous, s.Record.Previous) // The fallback must have no value that is on trial, because it gets none.
 	}
 	fallback := r.Wanted.With(previous)
 	if r.Trial.Keys = r.Wanted.NeedRestart(fallback); len(r.Trial.Keys) == 0 {

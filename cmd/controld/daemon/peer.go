@@ -209,6 +209,7 @@ func run(ctx context.Context, cfg peer.Config, id peer.Identity, settings *sitec
 	starting, started := context.WithCancel(ctx)
 	defer started()
 	go systemd.ExtendStartTimeout(starting)
+	go func() { _ = systemd.Watchdog(starting, func() {}) }() // After ErrStartAgain, systemd may be watching already.
 	// The API server's /metrics includes the metrics of the peer, of the etcd API and of the current leadership term.
 	metrics, etcdMetrics, termMetrics := prometheus.NewRegistry(), prometheus.NewRegistry(), &leader.Metrics{}
 	legacyregistry.RawMustRegister(metrics, etcdMetrics, termMetrics)

@@ -36,6 +36,7 @@ func (p *Peer) settingsFeature(o Options, secrets *secretstore.Store) feature.Fe
 	p.settings.Connect(siteconfigpeer.Dependencies{
 		Secrets: secrets, Raft: local.Raft, Operations: local.Operations, Live: local.Live, DrainWrites: p.security.DrainWrites,
 		Ready: local.Readiness.Ready, Waiting: local.Readiness.Waiting, HasLeader: func() bool { return local.Readiness.CheckLeader() == nil },
+		Encrypts:       func() bool { return local.Security().Hardened() },
 		Check:          func(cfg peer.Config) error { return checkWithProfile(cfg, local.Security()) },
 		CheckIgnored:   func(cfg peer.Config) error { cfg.EncryptionConfig = ""; return checkIgnored(cfg, "") },
 		CheckNextStart: func() error { return o.nextStartWith(local, local.Security()) },

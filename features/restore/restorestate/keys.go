@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/store"
@@ -108,7 +109,7 @@ func (r keyRule) apply(ctx context.Context, restored, replaced *store.Store, sna
 		}
 		return deleteKey(restored, kv.Key)
 	})
-	if r.prefix == peerTokensPrefix && len(keys.Cluster) == 0 { // A cluster that is not hardened would store them unencrypted.
+	if (r.prefix == peerTokensPrefix || r.prefix == siteconfig.Prefix) && len(keys.Cluster) == 0 { // A cluster that is not hardened would store them unencrypted.
 		return deleteErr
 	}
 	return errors.Join(deleteErr, forEachKey(replaced, r.prefix, func(kv *mvccpb.KeyValue) error {

@@ -15,10 +15,11 @@ import (
 // adopt offers this peer's settings to a site without a record, and creates the record once every peer has offered.
 func (m *Manager) adopt(ctx context.Context, missing records.Version) error {
 	v := m.resolve()
-	readable := v.lines.Readable()
+	readable, _ := m.shareable(v.lines) // The others stay edits, of which the status warns.
 	own := siteconfig.Offer{Format: siteconfig.Format, Name: m.id.Name, Settings: readable.Settings(), Baseline: readable.Baseline()}
 	if v.state.Record != nil { // The store has lost its record, so this peer's copy counts for more than its file.
 		own.Settings = v.Stored.With(v.Edits.Readable().Settings())
+		maps.DeleteFunc(own.Settings, func(key string, s siteconfig.Setting) bool { return m.checkSecrets(key, s) != nil })
 	}
 	if err := own.Settings.Validate(); err != nil {
 		return err

@@ -19,7 +19,10 @@ import (
 
 // change serves siteconfig.ChangeRoute.
 func (m *Manager) change(ctx context.Context, changes siteconfig.Settings) (change siteconfig.Change, err error) {
-	for key := range changes {
+	for key, setting := range changes {
+		if err := m.checkSecrets(key, setting); err != nil {
+			return change, err
+		}
 		if key != siteconfig.NodesKey && !slices.Contains(siteconfig.Keys(), key) {
 			return change, fmt.Errorf("%s: this peer has no such setting: check the version of controld", key)
 		}

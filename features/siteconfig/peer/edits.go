@@ -49,7 +49,7 @@ func (m *Manager) Reload(ctx context.Context) error {
 func (m *Manager) takeFile(file siteconfig.HostFile) error {
 	lines, before := file.Lines(), m.resolve()
 	after := before.state.Resolve(m.id.ID, lines)
-	if err := errors.Join(unreadable(after.Edits), m.check(before.Stored, after.Wanted)); err != nil {
+	if err := errors.Join(lineErrors(after.Edits), m.check(before.Stored, after.Wanted)); err != nil {
 		return err
 	}
 	for key := range before.lines {
@@ -63,7 +63,27 @@ func (m *Manager) takeFile(file siteconfig.HostFile) error {
 	return nil
 }
 
-func unreadable(lines siteconfig.Lines) (err error) {
+// shareable divides lines into those that the site can take, and those with the reason why it cannot.
+func (m *Manager) shareable(lines siteconfig.Lines) (shared, withheld siteconfig.Lines) {
+	shared, withheld = siteconfig.Lines{}, siteconfig.Lines{}
+	for key, line := range lines {
+		if line.Err = errors.Join(line.Err, m.checkSecrets(key, line.Setting)); line.Err != nil {
+			withheld[key] = line
+		} else {
+			shared[key] = line
+		}
+	}
+	return shared, withheld
+}
+
+func (m *Manager) checkSecrets(key string, setting siteconfig.Setting) error {
+	if setting.HasSecrets() && !m.deps.Encrypts() {
+		return fmt.Errorf("%s: its credentials stay in each peer's own files, because this cluster's store and snapshots are not encrypted: run `controld harden`", key)
+	}
+	return nil
+}
+
+func lineErrors(lines siteconfig.Lines) (err error) {
 	for _, key := range slices.Sorted(maps.Keys(lines)) {
 		err = errors.Join(err, lines[key].Err)
 	}
@@ -116,16 +136,15 @@ func (m *Manager) tryToStoreEdits(ctx context.Context) error {
 	v := m.resolve()
 	v.state.Record = &record
 	v.Resolution = v.state.Resolve(m.id.ID, v.lines)
-	next, edits := record, v.Edits.Readable()
+	next := record
+	edits, withheld := m.shareable(v.Edits)
 	if v.Trial.Failure != "" {
 		next.TakeBack(m.id.Name, v.Trial, time.Now())
 		maps.DeleteFunc(edits, func(key string, _ siteconfig.Line) bool { return slices.Contains(v.Trial.Keys, key) })
 	}
-	unread := maps.Clone(v.Edits)
-	maps.DeleteFunc(unread, func(_ string, line siteconfig.Line) bool { return line.Err == nil })
-	noted := m.notePeers(&next, v.state.BaselineOf(m.id.ID, v.lines).Advance(v.lines, unread), v.lines)
+	noted := m.notePeers(&next, v.state.BaselineOf(m.id.ID, v.lines).Advance(v.lines, withheld), v.lines)
 	if !noted && len(edits) == 0 && v.Trial.Failure == "" {
-		return unreadable(unread)
+		return lineErrors(withheld)
 	}
 	change := next.Set(edits.Settings())
 	if len(change.RestartKeys) > 0 {
@@ -151,7 +170,7 @@ func (m *Manager) tryToStoreEdits(ctx context.Context) error {
 	if len(change.Keys) > 0 {
 		m.log.Info("the edits in controld.yaml are now the site's values", "keys", change.Keys)
 	}
-	return unreadable(unread)
+	return lineErrors(withheld)
 }
 
 // checkCurrent keeps an edit that the site has already taken from setting the pool again.

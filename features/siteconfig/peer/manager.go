@@ -28,6 +28,8 @@ type Dependencies struct {
 	Live       *feature.LiveConfig
 	// Ready reports whether this peer serves, and HasLeader whether its cluster has a leader.
 	Ready, HasLeader func() bool
+	// Encrypts reports whether Secrets encrypts its values, which a cluster with the legacy profile does not.
+	Encrypts func() bool
 	// Waiting returns what this peer waits for before it serves.
 	Waiting func() string
 	// Check returns an error if a peer would not start with the configuration, and CheckIgnored if it would ignore a part.

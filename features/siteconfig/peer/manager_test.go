@@ -244,3 +244,50 @@ func TestFailure_WarnsUntilTheNextChange(t *testing.T) {
 		t.Errorf("got %v after the next change, want no warning", h.process.warnings())
 	}
 }
+
+func TestRenewedCredential_DoesNotBringBackAnOldLine(t *testing.T) {
+	s := newSite(t, t)
+	h := s.add(map[string]string{"backupS3": s3Line("old", s.secret("key", "first"))})
+	s.startAll()
+	_, err := h.process.change(t.Context(), s.settingsOf("backupS3: "+s3Line("new", s.secret("other", "other"))))
+	must(t, err)
+	s.secret("key", "second")
+	s.converge()
+	s.secret("key", "third")
+	s.startAll()
+	if got := h.config().BackupS3; got.Bucket != "new" || h.content(got.SecretKeyFile) != "other" {
+		t.Errorf("got %+v, want the bucket and the key that were set last", got)
+	}
+}
+
+func TestLegacyCluster_KeepsCredentialsOutOfTheStore(t *testing.T) {
+	s := newSite(t, t)
+	s.legacy = true
+	h := s.add(map[string]string{"backupKeep": "3", "backupS3": s3Line("b", s.secret("key", "secret"))})
+	s.startAll()
+	_, err := h.process.change(t.Context(), s.settingsOf("snapshotS3: "+s3Line("b", s.secret("key", "secret"))))
+	if record, _, _ := h.process.stored(); len(record.Settings) != 1 || h.config().BackupS3.Bucket != "b" || len(h.process.hostWarnings()) != 1 || err == nil {
+		t.Errorf("got %v, %v and %v; want only backupKeep stored, the peer's own destination, a warning and a refusal", record.Settings, h.process.hostWarnings(), err)
+	}
+	s.legacy = false
+	s.converge()
+	if got := s.join(nil).config().BackupS3.Bucket; got != "b" || len(h.process.hostWarnings()) > 0 {
+		t.Errorf("got the bucket %q and %v after hardening, want it shared", got, h.process.hostWarnings())
+	}
+}
+
+func TestTrial_CoversAnUndecidedKeyAndAPeerWithAnEdit(t *testing.T) {
+	s := newSite(t, t)
+	a, b := s.add(map[string]string{"podEvictionWait": "1m"}), s.add(map[string]string{"podEvictionWait": "2m"})
+	s.add(nil)
+	s.startAll()
+	b.edit("maxRequestsInFlight", "100") // It is not reloaded, so the restart picks it up.
+	_, err := a.process.change(t.Context(), s.settingsOf("podEvictionWait: "+crashingValue.String()))
+	must(t, err)
+	s.converge()
+	for _, h := range s.hosts {
+		if got := h.config().PodEvictionWait; got != peer.Duration(time.Minute) {
+			t.Errorf("%s has %v, want a value with which a peer has served", h.id.Name, time.Duration(got))
+		}
+	}
+}

@@ -49,6 +49,7 @@ type site struct {
 	hosts   []*host
 	joined  int
 	pool    []string
+	legacy  bool
 }
 
 // host is a peer with its disk. process is nil while it is stopped.
@@ -142,7 +143,7 @@ func (h *host) open() *Manager {
 	m.Connect(Dependencies{
 		Secrets: h.secrets, Raft: h.site, Live: h.local.Live, Check: accept, CheckIgnored: accept, CheckNextStart: func() error { return nil },
 		Operations: &operations.Registry{Self: h.id.Name, Records: h.secrets.Records, Raft: h.site, Sources: feature.Operations{operation.Reconfigure: m.unfinished}},
-		Ready:      func() bool { return true }, HasLeader: func() bool { return true },
+		Ready:      func() bool { return true }, HasLeader: func() bool { return true }, Encrypts: func() bool { return !h.legacy },
 		SetDefaultPool: func(_ context.Context, addresses []string, onlyIfMissing bool) error {
 			if h.pool == nil || !onlyIfMissing {
 				h.pool = addresses
