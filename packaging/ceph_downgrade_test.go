@@ -13,6 +13,7 @@ func TestCheckDowngrade_WaitsForTheSwitchOfAVolume(t *testing.T) {
 	for _, c := range []struct{ name, version, switching, wantError string }{
 		{name: "controld", version: "0.2.0"},
 		{name: "controld", version: "0.2.0", switching: "pvc-1\n", wantError: "moving the shared volume pvc-1."},
+		{name: "controld", version: atFloor, switching: "pvc-1\n", wantError: "moving the shared volume pvc-1."},
 		{name: "controld", version: "0.2.0+git20270105000000", switching: "pvc-1\n"},
 		{name: "noded", version: "0.2.0", switching: "pvc-1\n"},
 	} {
