@@ -14,7 +14,7 @@ var (
 	})
 	PeerAddressesDiffer = define(Definition{
 		Code: "peer-addresses-differ", Severity: SeverityWarning, Page: "operate/readdress.md#if-the-peers-disagree",
-		Title:    "The peers disagree on the virtual IP or on loadBalancerAddresses",
+		Title:    "The peers disagree on the virtual IP",
 		NextStep: "Complete or cancel the change that `controld readdress` shows. If there is none, correct the peer that differs.",
 	})
 )

@@ -172,3 +172,7 @@ func lastAddr(p netip.Prefix) netip.Addr {
 	a, _ := netip.AddrFromSlice(b)
 	return a
 }
+
+// FromConfigurationKey is the annotation with which 0.2.0 marks the pool that it resets to the leader's loadBalancerAddresses.
+// Whoever changes a pool's addresses removes it, so that the change outlasts a leader of that release.
+const FromConfigurationKey = Group + "/from-configuration"

@@ -19,7 +19,6 @@ import (
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
@@ -28,11 +27,6 @@ const queueKey = "services"
 
 // Config holds the load balancer settings of the cluster's configuration.
 type Config struct {
-	// Addresses are the ranges of the default AddressPool. If it is empty, no pool is created.
-	Addresses []pool.Range
-	// MayChangeDefaultPool, if set, must return true before an existing default pool is changed to Addresses. It keeps a
-	// leader whose configuration differs from the other peers' from moving the pool.
-	MayChangeDefaultPool func(context.Context) bool
 	// Reserved are addresses that no Service may get, such as the control plane's own.
 	Reserved []netip.Addr
 	// Networks are the cluster's pod and Service CIDRs. Addresses in them are never assigned.
@@ -40,20 +34,17 @@ type Config struct {
 }
 
 type controller struct {
-	client           kubernetes.Interface
-	dynamic          dynamic.Interface
-	services         corelisters.ServiceLister
-	nodes            corelisters.NodeLister
-	slices           discoverylisters.EndpointSliceLister
-	pools            atomic.Pointer[informerStores] // nil until the caches have synced
-	queue            runtime.Queue
-	events           record.EventRecorder
-	log              *slog.Logger
-	configuredRanges []pool.Range
-	reservedAddrs    []netip.Addr
-	clusterCIDRs     []netip.Prefix
-
-	mayChangeDefaultPool func(context.Context) bool // may be nil
+	client        kubernetes.Interface
+	dynamic       dynamic.Interface
+	services      corelisters.ServiceLister
+	nodes         corelisters.NodeLister
+	slices        discoverylisters.EndpointSliceLister
+	pools         atomic.Pointer[informerStores] // nil until the caches have synced
+	queue         runtime.Queue
+	events        record.EventRecorder
+	log           *slog.Logger
+	reservedAddrs []netip.Addr
+	clusterCIDRs  []netip.Prefix
 
 	// uncachedWrites tracks the writes to Services that the cache does not show yet. Only the worker accesses it.
 	uncachedWrites map[types.UID]writeState
@@ -68,8 +59,8 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 	core, endpoints := d.Informers.Core().V1(), d.Informers.Discovery().V1().EndpointSlices()
 	c := &controller{
 		client: d.Client, dynamic: custom, services: core.Services().Lister(), nodes: core.Nodes().Lister(), queue: q, events: d.Recorder, log: d.Log,
-		configuredRanges: cfg.Addresses, reservedAddrs: cfg.Reserved, clusterCIDRs: cfg.Networks, uncachedWrites: map[types.UID]writeState{}, reportedProblems: map[types.UID]allocation{},
-		slices: endpoints.Lister(), mayChangeDefaultPool: cfg.MayChangeDefaultPool,
+		reservedAddrs: cfg.Reserved, clusterCIDRs: cfg.Networks, uncachedWrites: map[types.UID]writeState{}, reportedProblems: map[types.UID]allocation{},
+		slices: endpoints.Lister(),
 	}
 	isRelevant := func(s *corev1.Service) bool {
 		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || isManaged(s)

@@ -124,42 +124,13 @@ func TestController_NoWritesWithoutPools(t *testing.T) {
 	}
 }
 
-func TestDefaultPool_CreatedFromConfig(t *testing.T) {
+func TestController_InstallsTheCRDs(t *testing.T) {
 	c := runtimetest.New(t, newLoadBalancer("web", nil))
-	custom := fakePoolClient(nil)
-	startController(t, c, custom, Config{Addresses: parseRanges(t, "192.0.2.128/28")})
+	custom := fakePoolClient(map[string]string{"default": "192.0.2.128/28"})
+	startController(t, c, custom, Config{})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.128"})
 	if _, err := custom.Resource(crdsGVR).Get(t.Context(), "addresspools.network.tripod.dev", metav1.GetOptions{}); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestDefaultPool_ChangesOnlyWithConsent(t *testing.T) {
-	custom := fakePoolClient(nil)
-	earlier := &controller{dynamic: custom, configuredRanges: parseRanges(t, "192.0.2.128")}
-	if err := earlier.ensureDefaultPool(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	var consent atomic.Bool
-	c := runtimetest.New(t, newLoadBalancer("a", nil), newLoadBalancer("b", nil))
-	startController(t, c, custom, Config{Addresses: parseRanges(t, "192.0.2.129"), MayChangeDefaultPool: func(context.Context) bool { return consent.Load() }})
-	waitAddresses(t, c, map[string]string{"a": "192.0.2.128", "b": ""})
-	consent.Store(true)
-	waitAddresses(t, c, map[string]string{"a": "192.0.2.128", "b": "192.0.2.129"})
-}
-
-func TestDefaultPool_UnchangedWithoutAnnotation(t *testing.T) {
-	custom := fakePoolClient(map[string]string{defaultPoolName: "192.0.2.1"})
-	c := &controller{dynamic: custom, configuredRanges: parseRanges(t, "192.0.2.128/28")}
-	if err := c.ensureDefaultPool(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	u, err := custom.Resource(addressPoolsGVR).Get(t.Context(), defaultPoolName, metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if all, _, _ := unstructured.NestedStringSlice(u.Object, "spec", "addresses"); !slices.Equal(all, []string{"192.0.2.1"}) {
-		t.Errorf("got addresses %v, want 192.0.2.1", all)
 	}
 }
 

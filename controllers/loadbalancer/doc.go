@@ -3,8 +3,8 @@
 //
 // It reads Services, EndpointSlices, AddressPools, BGPPeers and Nodes. For each Service that it manages, one request
 // writes status.loadBalancer, the condition that records how the Service shares an address, the annotation that lists
-// the assigned addresses, and the finalizers. It also writes the status of AddressPools, the AddressPool and BGPPeer
-// CRDs, and the default pool from the configuration.
+// the assigned addresses, and the finalizers. It also writes the status of AddressPools, and the AddressPool and
+// BGPPeer CRDs.
 //
 // Invariants:
 //   - Two Services share an address only if both opt in and their ports differ.

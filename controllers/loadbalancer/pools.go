@@ -29,13 +29,7 @@ var (
 	bgpPeersGVR     = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "bgppeers"}
 )
 
-const (
-	kind = "AddressPool"
-	// defaultPoolName names the pool that is created from the configuration, and fromConfigAnnotation is its annotation.
-	// Without the annotation, the pool belongs to the operator.
-	defaultPoolName      = "default"
-	fromConfigAnnotation = pool.Group + "/from-configuration"
-)
+const kind = "AddressPool"
 
 // informerStores holds the informer caches of AddressPools and BGPPeers.
 type informerStores struct{ pools, peers cache.Store }
@@ -124,23 +118,11 @@ func (c *poolObject) missingBGPPeers(peers []string) []string {
 	return nil
 }
 
-// poolChangeRetryInterval is the pause between two attempts to change the default pool after errPoolChangeRefused.
-const poolChangeRetryInterval = 5 * time.Second
-
-var errPoolChangeRefused = errors.New("a majority of the peers has not confirmed this peer's loadBalancerAddresses")
-
-// watchPools installs the CRDs and the default pool, and then watches AddressPools and BGPPeers until ctx ends.
+// watchPools installs the CRDs, and then watches AddressPools and BGPPeers until ctx ends.
 func (c *controller) watchPools(ctx context.Context) error {
-	var changePending bool
 	for lastError := ""; ; {
 		err := c.ensureCRDs(ctx)
 		if err == nil {
-			err = c.ensureDefaultPool(ctx)
-		}
-		if changePending = errors.Is(err, errPoolChangeRefused); changePending {
-			c.log.Warn("the default AddressPool keeps its addresses for now", "err", err)
-		}
-		if err == nil || changePending {
 			break
 		}
 		if ctx.Err() != nil {
@@ -169,58 +151,7 @@ func (c *controller) watchPools(ctx context.Context) error {
 		c.pools.Store(&informerStores{pools.GetStore(), peers.GetStore()})
 		c.queue.Add(queueKey)
 	}
-	for changePending {
-		if !delay.Sleep(ctx, poolChangeRetryInterval) {
-			return nil
-		}
-		changePending = c.ensureDefaultPool(ctx) != nil
-	}
 	<-ctx.Done()
-	return nil
-}
-
-// ensureDefaultPool keeps the default pool in sync with the configuration, unless the operator removed its annotation.
-func (c *controller) ensureDefaultPool(ctx context.Context) error {
-	if len(c.configuredRanges) == 0 {
-		return nil
-	}
-	addresses := make([]any, len(c.configuredRanges))
-	for i, r := range c.configuredRanges {
-		addresses[i] = r.String()
-	}
-	client := c.dynamic.Resource(addressPoolsGVR)
-	have, err := client.Get(ctx, defaultPoolName, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		_, err = client.Create(ctx, &unstructured.Unstructured{Object: map[string]any{
-			"apiVersion": addressPoolsGVR.GroupVersion().String(), "kind": kind,
-			"metadata": map[string]any{"name": defaultPoolName, "annotations": map[string]any{fromConfigAnnotation: "controld.yaml"}},
-			"spec":     map[string]any{"addresses": addresses},
-		}}, metav1.CreateOptions{})
-		if err != nil {
-			return fmt.Errorf("create AddressPool %s: %w", defaultPoolName, err)
-		}
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("read AddressPool %s: %w", defaultPoolName, err)
-	}
-	if _, ours := have.GetAnnotations()[fromConfigAnnotation]; !ours {
-		return nil
-	}
-	now, _, _ := unstructured.NestedSlice(have.Object, "spec", "addresses")
-	if reflect.DeepEqual(now, addresses) {
-		return nil
-	}
-	if c.mayChangeDefaultPool != nil && !c.mayChangeDefaultPool(ctx) {
-		return errPoolChangeRefused
-	}
-	next := have.DeepCopy()
-	if err := unstructured.SetNestedSlice(next.Object, addresses, "spec", "addresses"); err != nil {
-		return err
-	}
-	if _, err := client.Update(ctx, next, metav1.UpdateOptions{}); err != nil {
-		return fmt.Errorf("set the addresses of AddressPool %s: %w", defaultPoolName, err)
-	}
 	return nil
 }
 

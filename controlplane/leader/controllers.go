@@ -126,17 +126,14 @@ func (t *Term) restartOnCAChange(f func(context.Context, func()) error) func(con
 	}
 }
 
-// loadBalancerConfig returns the configuration of the LoadBalancer controller: the address pool, and the addresses that it
-// must not assign, which are the virtual IP and the pod and Service CIDRs.
+// loadBalancerConfig returns the configuration of the LoadBalancer controller: the addresses that it must not assign,
+// which are the virtual IP and the pod and Service CIDRs.
 func (r *Runner) loadBalancerConfig() (c loadbalancer.Config, err error) {
-	if c.Addresses, err = r.Config.LoadBalancerRanges(); err != nil {
-		return c, err
-	}
 	nets, err := r.Identity.Cluster.Networks()
 	if err != nil {
 		return c, err
 	}
-	c.Networks, c.MayChangeDefaultPool = nets.All(), r.MayChangeDefaultPool
+	c.Networks = nets.All()
 	if r.Identity.Cluster.VIP != "" {
 		vip, err := netip.ParseAddr(r.Identity.Cluster.VIP)
 		if err != nil {

@@ -59,8 +59,6 @@ type Runner struct {
 	KeptForBackup diskprovisioner.KeptForBackup
 	// Ceph creates the provisioner's volumes on Ceph.
 	Ceph diskprovisioner.Ceph
-	// MayChangeDefaultPool reports whether a majority of the peers accepts this peer's loadBalancerAddresses.
-	MayChangeDefaultPool func(context.Context) bool
 	// CheckLeader returns an error if the cluster has no leader.
 	CheckLeader func() error
 	// Fatal exits the process.

@@ -31,11 +31,7 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 	if err != nil {
 		return fmt.Errorf("identity: %w", err)
 	}
-	ranges, err := p.local.Config.LoadBalancerRanges()
-	if err != nil {
-		return err
-	}
-	if p.addresses, err = readdresspeer.Open(p.local.Config.StateDir, p.local.Identity, ranges...); err != nil {
+	if p.addresses, err = readdresspeer.Open(p.local.Config.StateDir, p.local.Identity); err != nil {
 		return err
 	}
 	if err := p.addresses.CheckNotReplaced(context.Background(), p.answersAt); err != nil {

@@ -197,7 +197,6 @@ func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *pow
 				LockPeer: hostPower.LockPeer, Ceph: storage, Autoscaler: scaling,
 			}), nil
 		},
-		MayChangeDefaultPool: func(ctx context.Context) bool { return p.addresses.MajorityAcceptsPool(ctx, p.local.Raft) },
-		NewTasks:             func() []*leader.Task { return leader.NewTasks(p.features) },
+		NewTasks: func() []*leader.Task { return leader.NewTasks(p.features) },
 	}
 }

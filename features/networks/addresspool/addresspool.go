@@ -1,5 +1,5 @@
-// Package addresspool creates the AddressPool for `controld init --load-balancer-addresses`. The pool is an ordinary API
-// object, so every leader uses it and snapshots contain it.
+// Package addresspool sets the AddressPool "default" for `controld init --load-balancer-addresses` and for the key
+// loadBalancerAddresses. The pool is an ordinary API object, so every leader uses it and snapshots contain it.
 package addresspool
 
 import (
@@ -78,7 +78,10 @@ func SetDefault(ctx context.Context, api feature.API, addresses []string, onlyIf
 		if onlyIfMissing || checkAddresses(existing, addresses) == nil {
 			return nil
 		}
-		patch, err := json.Marshal(map[string]map[string][]string{"spec": {"addresses": addresses}})
+		patch, err := json.Marshal(map[string]any{
+			"metadata": map[string]any{"annotations": map[string]any{pool.FromConfigurationKey: nil}},
+			"spec":     map[string]any{"addresses": addresses},
+		})
 		if err != nil {
 			return err
 		}

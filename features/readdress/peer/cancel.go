@@ -119,7 +119,7 @@ func (m move) isCancelledBy(mapping addressmap.Mapping, peers []peerView) bool {
 }
 
 // checkPartialReturn refuses a move that takes a peer back while the others still wait for the previous move. That peer
-// would keep the virtual IP and the pool of a network that it has left.
+// would keep the virtual IP of a network that it has left.
 func checkPartialReturn(m, previous move, peers []peerView) error {
 	if previous.isCancellation() || !previous.pendingOnMajority(peers) {
 		return nil

@@ -50,8 +50,7 @@ type peerReport struct {
 type settings struct {
 	VIP string `json:"vip,omitempty"`
 	// VIPLink is set if the host has an interface with a link in the network of the virtual IP.
-	VIPLink bool     `json:"vipLink,omitempty"`
-	Pool    []string `json:"pool,omitempty"`
+	VIPLink bool `json:"vipLink,omitempty"`
 }
 
 // HandleExchange implements raftfsm.Config.OnExchange.
@@ -72,7 +71,7 @@ func (s *State) HandleExchange(message []byte) ([]byte, error) {
 }
 
 func (s *State) report() (peerReport, error) {
-	running := &settings{VIP: s.identity.Cluster.VIP, VIPLink: s.hasLink(s.identity.Cluster.VIP), Pool: s.pool}
+	running := &settings{VIP: s.identity.Cluster.VIP, VIPLink: s.hasLink(s.identity.Cluster.VIP)}
 	own, err := s.hostAddresses()
 	s.mu.Lock()
 	defer s.mu.Unlock()

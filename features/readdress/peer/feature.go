@@ -24,7 +24,7 @@ func (s *State) Feature(p *feature.Peer, nextStart func() error, answersAt func(
 		State: s, Raft: p.Raft, Config: p.CurrentConfig, Records: p.Records,
 		ListHosts: p.ListHosts, API: client, APINames: p.PKI.APINames, Operations: p.Operations, CheckCeph: checkCeph,
 	}
-	local := &PeerUpdater{State: s, Raft: p.Raft, Config: p.Config, Ready: p.Readiness.Ready, CheckNextStart: nextStart, Log: p.Log}
+	local := &PeerUpdater{State: s, Raft: p.Raft, Ready: p.Readiness.Ready, CheckNextStart: nextStart, Log: p.Log}
 	return feature.Feature{
 		Tasks: []feature.Task{
 			restartTask("address history", local.Monitor),

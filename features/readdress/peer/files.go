@@ -24,9 +24,6 @@ type pendingEdits struct {
 	Mappings []addressmap.Mapping `json:"mappings"`
 	// Servers are the peer's new address and virtual IP.
 	Servers []netip.Addr `json:"servers"`
-	// PoolMappings apply to loadBalancerAddresses only while it equals Pool, so that they are applied once.
-	Pool         []string             `json:"pool,omitempty"`
-	PoolMappings []addressmap.Mapping `json:"poolMappings,omitempty"`
 }
 
 func hasPendingEdits(stateDir string) bool {
@@ -34,16 +31,13 @@ func hasPendingEdits(stateDir string) bool {
 	return err == nil
 }
 
-func requestEdits(stateDir string, identity peer.Identity, pool []string, mappings []addressmap.Mapping) error {
+func requestEdits(stateDir string, identity peer.Identity, mappings []addressmap.Mapping) error {
 	path := filepath.Join(stateDir, PendingEditsFile)
 	var earlier pendingEdits
 	if err := readVersioned(path, &earlier); err != nil {
 		return err
 	}
-	if !slices.Equal(earlier.Pool, pool) {
-		earlier.PoolMappings = nil
-	}
-	edits := pendingEdits{Version: formatVersion, Mappings: appendOnce(earlier.Mappings, mappings), Pool: pool, PoolMappings: appendOnce(earlier.PoolMappings, mappings)}
+	edits := pendingEdits{Version: formatVersion, Mappings: appendOnce(earlier.Mappings, mappings)}
 	for _, text := range []string{identity.Address, identity.Cluster.VIP} {
 		if address, err := netip.ParseAddr(text); err == nil {
 			edits.Servers = append(edits.Servers, address)
@@ -60,7 +54,8 @@ func appendOnce(earlier, added []addressmap.Mapping) []addressmap.Mapping {
 	return slices.Concat(earlier, added)
 }
 
-// UpdateFiles makes the edits to controld.yaml and the kubeconfigs that the daemon has requested, if there are any.
+// UpdateFiles makes the edits to controld.yaml and the kubeconfigs that the daemon has requested, if there are any. It
+// leaves loadBalancerAddresses alone, because an edit of that line would set the pool.
 func UpdateFiles(cfg peer.Config, configFile string, kubeconfigs ...string) error {
 	path := filepath.Join(cfg.StateDir, PendingEditsFile)
 	var edits pendingEdits
@@ -71,15 +66,11 @@ func UpdateFiles(cfg peer.Config, configFile string, kubeconfigs ...string) erro
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(cfg.LoadBalancerAddresses, edits.Pool) {
-		edits.PoolMappings = nil
-	}
 	resolve := func(value string) string {
 		return addressmap.Resolve(edits.Mappings, value, slices.Concat(own, edits.Servers))
 	}
 	_, err = addressmap.EditFile(configFile, addressmap.Edits{
 		"advertiseAddress": resolve, "listenAddress": resolve, "peerListenAddress": resolve, "etcdListenAddress": resolve,
-		"loadBalancerAddresses": translateAll(edits.PoolMappings),
 	})
 	for _, file := range kubeconfigs {
 		_, editErr := addressmap.EditFile(file, addressmap.Edits{"clusters.cluster.server": edits.serverURL})

@@ -21,11 +21,11 @@ func TestUpdateFiles_ResumesAfterAFailure(t *testing.T) {
 	dir := t.TempDir()
 	config, kubeconfig := filepath.Join(dir, "controld.yaml"), filepath.Join(dir, "admin.kubeconfig")
 	templates := map[string]string{
-		config:     "listenAddress: NET.11\nloadBalancerAddresses: [NET.200-NET.219]\nsnapshotSSH: {address: 192.0.2.5}\n",
+		config:     "listenAddress: NET.11\nloadBalancerAddresses: [192.0.2.200-192.0.2.219]\nsnapshotSSH: {address: 192.0.2.5}\n",
 		kubeconfig: `{"clusters": [{"cluster": {"server": "https://NET.10:6443"}}, {"cluster": {"server": "https://192.0.2.99:6443"}}]}`,
 	}
 	identity := peer.Identity{Address: "198.51.100.11", Cluster: peer.Cluster{VIP: "198.51.100.10"}}
-	if err := requestEdits(dir, identity, nil, mappingsOf(historyOf(t, siteMapping).Moves)); err != nil {
+	if err := requestEdits(dir, identity, mappingsOf(historyOf(t, siteMapping).Moves)); err != nil {
 		t.Fatal(err)
 	}
 	writeFile(t, config, strings.ReplaceAll(templates[config], "NET", "192.0.2"))
@@ -45,23 +45,15 @@ func TestUpdateFiles_ResumesAfterAFailure(t *testing.T) {
 	}
 }
 
-func TestUpdateFiles_AppliesChainedMappingsOnce(t *testing.T) {
+func TestRequestEdits_KeepsChainedMappingsOnce(t *testing.T) {
 	dir := t.TempDir()
-	config, damaged := filepath.Join(dir, "controld.yaml"), filepath.Join(dir, "admin.kubeconfig")
-	writeFile(t, config, "loadBalancerAddresses: [192.0.2.101]\n")
-	writeFile(t, damaged, "{")
 	mappings := mappingsOf(historyOf(t, "192.0.2.102=192.0.2.103", "192.0.2.101=192.0.2.102").Moves)
 	for range 2 {
-		if err := requestEdits(dir, peer.Identity{}, []string{"192.0.2.101"}, mappings); err != nil {
-			t.Fatal(err)
-		}
-		cfg, err := peer.LoadConfig(config)
-		if cfg.StateDir = dir; err != nil || UpdateFiles(cfg, config, damaged) == nil {
-			t.Fatalf("got %v, want a valid configuration and an error for the kubeconfig", err)
-		}
-		if got, _ := os.ReadFile(config); !strings.Contains(string(got), "192.0.2.102") {
-			t.Fatalf("got %s, want 192.0.2.102", got)
-		}
+		must(t, requestEdits(dir, peer.Identity{}, mappings))
+	}
+	var edits pendingEdits
+	if err := readVersioned(filepath.Join(dir, PendingEditsFile), &edits); err != nil || len(edits.Mappings) != len(mappings) {
+		t.Errorf("got %v and %v, want %v", edits.Mappings, err, mappings)
 	}
 }
 

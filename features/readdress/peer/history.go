@@ -175,13 +175,3 @@ func mappingsOf(moves []move) (mappings []addressmap.Mapping) {
 	}
 	return mappings
 }
-
-// translateAll returns a function that applies the mappings in order.
-func translateAll(mappings []addressmap.Mapping) func(string) string {
-	return func(text string) string {
-		for _, m := range mappings {
-			text = m.Translate(text)
-		}
-		return text
-	}
-}

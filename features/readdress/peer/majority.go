@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"context"
 	"slices"
 )
 
@@ -33,20 +32,5 @@ func (p peerView) hasInEffect(moves []move) bool {
 	ids := idsOf(moves)
 	return slices.Contains(p.Applied, ids[len(ids)-1]) && !slices.ContainsFunc(moves, func(m move) bool {
 		return slices.Contains(p.Applied, m.cancellationID()) && !slices.Contains(ids, m.cancellationID())
-	})
-}
-
-// MajorityAcceptsPool asks the peers whether a majority of them has this peer's loadBalancerAddresses, or has none.
-func (s *State) MajorityAcceptsPool(ctx context.Context, raft Raft) bool {
-	peers := s.exchangeWithAll(ctx, raft, raft.Members(), nil)
-	own := s.get()
-	return isMajority(peers, func(p peerView) bool {
-		switch {
-		case p.err != nil:
-			return false
-		case len(p.Settings.Pool) == 0:
-			return p.lastApplied().ID == own.lastApplied().ID
-		}
-		return slices.Equal(p.Settings.Pool, s.pool)
 	})
 }

@@ -25,15 +25,15 @@ func TestMonitor_MinorityPeerYieldsAndAllReportIt(t *testing.T) {
 			return codes
 		}
 		for _, p := range s.peers {
-			want, inMinority := []health.Code{health.PeerAddressesDiffer, health.PeerAddressesDiffer}, p.subnet == newNet
+			want, inMinority := []health.Code{health.PeerAddressesDiffer}, p.subnet == newNet
 			if !inMinority {
 				want = append(want, health.ReaddressPlanned)
 			}
 			if got := monitor(p); !slices.Equal(got, want) {
 				t.Errorf("%s: got the warnings %v, want %v", p.address(), got, want)
 			}
-			if accepted := p.State.MajorityAcceptsPool(t.Context(), p); accepted == inMinority || (p.successor != 0) != inMinority {
-				t.Errorf("%s: got an accepted pool=%t and the successor %v, want only the moved peer to yield", p.address(), accepted, p.successor)
+			if (p.successor != 0) != inMinority {
+				t.Errorf("%s: got the successor %v, want only the moved peer to yield", p.address(), p.successor)
 			}
 		}
 		must(t, s.peers[0].cancel())

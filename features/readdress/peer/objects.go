@@ -41,6 +41,7 @@ var objectEdits = []struct {
 
 func editPool(object *unstructured.Unstructured, translate func(string) string) {
 	editStrings(object.Object, translate, "spec", "addresses")
+	unstructured.RemoveNestedField(object.Object, "metadata", "annotations", pool.FromConfigurationKey)
 }
 
 func editRequestedAddresses(service *unstructured.Unstructured, translate func(string) string) {

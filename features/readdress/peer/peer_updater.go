@@ -22,9 +22,8 @@ const (
 
 // PeerUpdater shares the history with the other peers and applies it to this one. All exported fields are required.
 type PeerUpdater struct {
-	State  *State
-	Raft   Raft
-	Config peer.Config
+	State *State
+	Raft  Raft
 	// Ready reports whether this peer serves the API.
 	Ready func() bool
 	// CheckNextStart returns the error with which a restart would fail.
@@ -80,8 +79,7 @@ func (u *PeerUpdater) applyDue(ctx context.Context) (restart bool, err error) {
 	address, vip := addressAfter(due, running.ID, running.Address), vipAfter(due, running.ID, running.Cluster.VIP)
 	// The files of a peer that joined after a move may use its old addresses for another purpose.
 	mappings := mappingsOf(slices.DeleteFunc(slices.Clone(due), func(m move) bool { return m.Peers[running.ID] == transition{} }))
-	restart = address != running.Address || vip != running.Cluster.VIP ||
-		slices.ContainsFunc(u.Config.LoadBalancerAddresses, func(r string) bool { return translateAll(mappings)(r) != r })
+	restart = address != running.Address || vip != running.Cluster.VIP
 	if restart {
 		// A peer whose host has moved cannot serve until it restarts, and the others may need it for a quorum.
 		if !slices.ContainsFunc(due, move.movesPeer) && !u.hasTurn(ctx, due[len(due)-1]) {
@@ -117,7 +115,7 @@ func (u *PeerUpdater) prepareRestart(address, vip string, mappings []addressmap.
 	}
 	err := feature.UpdateIdentity(u.State.dir, func(identity *peer.Identity) error {
 		identity.Address, identity.Cluster.VIP = address, vip
-		return requestEdits(u.State.dir, *identity, u.Config.LoadBalancerAddresses, mappings)
+		return requestEdits(u.State.dir, *identity, mappings)
 	})
 	if err != nil {
 		return err

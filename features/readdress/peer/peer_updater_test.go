@@ -57,18 +57,32 @@ func (s *site) wantRestarts(want ...string) {
 	}
 }
 
+// moveVIP publishes a change of the virtual IP, without the check that the new address is free.
+func (p *sitePeer) moveVIP(t *testing.T) {
+	service := p.service()
+	m := newMove(mustParse(t, "192.0.2.10=192.0.2.9"), nil, service.exchange(t.Context(), nil), oldNet+".10")
+	_, err := service.publish(t.Context(), history{}.with(m))
+	must(t, err)
+}
+
 func TestApplyDue_PeersRestartInTurnIfNoneMoves(t *testing.T) {
-	for _, mapping := range []string{"192.0.2.10=192.0.2.9", "192.0.2.200/29=192.0.2.208/29"} {
-		s := newSite(t)
-		service := s.peers[0].service()
-		m := newMove(mustParse(t, mapping), nil, service.exchange(t.Context(), nil), oldNet+".10")
-		_, err := service.publish(t.Context(), history{}.with(m))
-		must(t, err)
-		for _, p := range s.peers {
-			s.wantRestarts(p.State.identity.Name)
-			p.start()
+	s := newSite(t)
+	s.peers[0].moveVIP(t)
+	for _, p := range s.peers {
+		s.wantRestarts(p.State.identity.Name)
+		p.start()
+	}
+	s.wantRestarts()
+}
+
+func TestApplyDue_NoRestartForAPool(t *testing.T) {
+	s := newSite(t)
+	must(t, s.peers[0].readdress("192.0.2.200/29=192.0.2.208/29 192.0.2.128/28=192.0.2.144/28"))
+	s.wantRestarts()
+	for _, p := range s.peers {
+		if pending := p.State.get().pending(); len(pending) > 0 || hasPendingEdits(p.dir) {
+			t.Errorf("%s: got the pending moves %v, want the move applied without an edit", p.address(), pending)
 		}
-		s.wantRestarts()
 	}
 }
 
@@ -76,7 +90,7 @@ func TestApplyDue_WaitForAPeerThatIsDownEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		s.peers[0].subnet = newNet
-		must(t, s.peers[1].readdress("192.0.2.200/29=192.0.2.208/29 192.0.2.128/28=192.0.2.144/28"))
+		s.peers[1].moveVIP(t)
 		for _, p := range s.peers[1:] {
 			s.wantRestarts()
 			time.Sleep(turnTimeout)
@@ -88,7 +102,7 @@ func TestApplyDue_WaitForAPeerThatIsDownEnds(t *testing.T) {
 
 func TestApplyDue_NoWaitWhileNoPeerServes(t *testing.T) {
 	s := newSite(t)
-	must(t, s.peers[0].readdress("192.0.2.200/29=192.0.2.208/29 192.0.2.128/28=192.0.2.144/28"))
+	s.peers[0].moveVIP(t)
 	for _, p := range s.peers {
 		p.State.setCondition(nil, "")
 	}

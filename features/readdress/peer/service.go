@@ -259,9 +259,8 @@ func (s *Service) preflight(ctx context.Context, m *move, peers []peerView, obje
 	return status, checkVIP(ctx, m.VIP, m.Peers[s.State.identity.ID], peers, own)
 }
 
-// poolRanges returns the ranges of the AddressPools, as far as it can read them, and those of the configuration.
-func (s *Service) poolRanges(ctx context.Context) []string {
-	ranges := slices.Clone(s.State.pool)
+// poolRanges returns the ranges of the AddressPools, as far as it can read them.
+func (s *Service) poolRanges(ctx context.Context) (ranges []string) {
 	if client, err := s.API(); err == nil {
 		ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 		defer cancel()

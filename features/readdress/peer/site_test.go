@@ -23,6 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
@@ -81,13 +82,16 @@ func newSite(t *testing.T) *site {
 		id := peer.Identity{ID: member.ID.String(), Name: member.Name, Address: p.address(), Cluster: peer.DefaultCluster()}
 		id.Cluster.VIP = oldNet + ".10"
 		must(t, peer.WriteIdentity(p.dir, id))
-		must(t, os.WriteFile(filepath.Join(p.dir, "config"), []byte("loadBalancerAddresses: [192.0.2.200/29]\n"), 0o600))
+		must(t, os.WriteFile(filepath.Join(p.dir, "config"), []byte(poolLine), 0o600))
 		must(t, os.WriteFile(filepath.Join(p.dir, "kubeconfig"), []byte("clusters:\n- cluster:\n    server: https://192.0.2.10:6443\n"), 0o600))
 		p.start()
 		s.peers, s.members = append(s.peers, p), append(s.members, member)
 	}
 	return s
 }
+
+// poolLine must never change, because an edit would set the pool.
+const poolLine = "loadBalancerAddresses: [192.0.2.200/29]\n"
 
 func (p *sitePeer) address() string { return p.subnet + p.octet }
 
@@ -99,19 +103,15 @@ func (p *sitePeer) file(name string) string {
 
 func (p *sitePeer) start() {
 	cfg := peer.Config{StateDir: p.dir}
-	must(p.t, yaml.Unmarshal([]byte(p.file("config")), &cfg))
 	must(p.t, UpdateFiles(cfg, filepath.Join(p.dir, "config"), filepath.Join(p.dir, "kubeconfig")))
-	must(p.t, yaml.Unmarshal([]byte(p.file("config")), &cfg))
 	id, err := peer.ReadIdentity(p.dir)
 	must(p.t, err)
-	ranges, err := cfg.LoadBalancerRanges()
-	must(p.t, err)
-	state, err := Open(p.dir, id, ranges...)
+	state, err := Open(p.dir, id)
 	must(p.t, err)
 	state.hostAddresses = func() ([]netip.Addr, error) { return addresses(p.address()), nil }
 	state.hasLink = func(vip string) bool { return strings.HasPrefix(vip, p.subnet) }
 	state.setCondition(p.hasQuorum, "")
-	p.PeerUpdater = &PeerUpdater{State: state, Raft: p, Config: cfg, CheckNextStart: func() error { return nil }, Log: slog.New(slog.DiscardHandler)}
+	p.PeerUpdater = &PeerUpdater{State: state, Raft: p, CheckNextStart: func() error { return nil }, Log: slog.New(slog.DiscardHandler)}
 	p.starts++
 }
 
@@ -148,7 +148,7 @@ func (p *sitePeer) client() (dynamic.Interface, error) {
 
 func (p *sitePeer) service() *Service {
 	return &Service{
-		State: p.State, Raft: p, Config: func() (peer.Config, <-chan struct{}) { return p.Config, nil }, Records: p.records, API: p.client, APINames: func() ([]string, error) { return nil, nil },
+		State: p.State, Raft: p, Config: (&feature.Peer{}).CurrentConfig, Records: p.records, API: p.client, APINames: func() ([]string, error) { return nil, nil },
 		ListHosts: func(context.Context) (hostclient.Hosts, error) { return hostclient.Hosts{}, nil },
 	}
 }
@@ -202,8 +202,8 @@ func (s *site) expectAt(subnet string) {
 	s.t.Helper()
 	for _, p := range s.peers {
 		id, files := p.State.identity, p.file("config")+p.file("kubeconfig")
-		if id.Address != subnet+p.octet || id.Cluster.VIP != subnet+".10" || strings.Count(files, subnet) != 2 {
-			s.t.Errorf("%s: got the address %s, the virtual IP %s and the files %q, want all in %s", id.Name, id.Address, id.Cluster.VIP, files, subnet)
+		if id.Address != subnet+p.octet || id.Cluster.VIP != subnet+".10" || files != poolLine+"clusters:\n- cluster:\n    server: https://"+subnet+".10:6443\n" {
+			s.t.Errorf("%s: got the address %s, the virtual IP %s and the files %q, want all in %s except the line of the pool", id.Name, id.Address, id.Cluster.VIP, files, subnet)
 		}
 		if status, err := p.service().status(s.t.Context(), false); err != nil || status.Phase != readdressapi.ReaddressComplete || len(p.State.Warnings()) > 0 {
 			s.t.Errorf("%s: got %+v, %v and the warnings %v, want a complete change", id.Name, status, err, p.State.Warnings())

@@ -10,13 +10,11 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"syscall"
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/api/pool"
 	"github.com/tripod-cluster/tripod/features/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -53,7 +51,6 @@ func (s storedState) lastApplied() move { return history{Moves: s.applied()}.las
 type State struct {
 	dir           string
 	identity      peer.Identity // as of the start of this process
-	pool          []string      // loadBalancerAddresses in a canonical form
 	hostAddresses func() ([]netip.Addr, error)
 	hasLink       func(address string) bool
 
@@ -68,13 +65,9 @@ type State struct {
 	comparison []health.Warning // the lasting result of compareSettings
 }
 
-// Open reads the state of the peer with the given identity and loadBalancerAddresses.
-func Open(stateDir string, identity peer.Identity, ranges ...pool.Range) (*State, error) {
+// Open reads the state of the peer with the given identity.
+func Open(stateDir string, identity peer.Identity) (*State, error) {
 	s := &State{dir: stateDir, identity: identity, hostAddresses: addressmap.HostAddresses, hasLink: hasLink, changed: make(chan struct{})}
-	for _, r := range ranges {
-		s.pool = append(s.pool, r.String())
-	}
-	slices.Sort(s.pool)
 	if err := readVersioned(filepath.Join(stateDir, StateFile), &s.stored); err != nil {
 		return nil, fmt.Errorf("%w: if you delete the file, this peer gets the address changes from the other peers", err)
 	}

@@ -29,22 +29,18 @@ func (s *State) Warnings() []health.Warning {
 	return warnings
 }
 
-// compareSettings returns a warning for each setting on which the peers disagree, and for a virtual IP that a move has left
-// behind. A peer without loadBalancerAddresses leaves the pool alone, so it disagrees with no other.
+// compareSettings returns a warning if the peers disagree on the virtual IP, and one if a move has left it behind.
 func compareSettings(peers []peerView) (warnings []health.Warning) {
-	compare := func(name string, valueOf func(*settings) string) {
-		var values, listed []string
-		for _, p := range peers {
-			if p.Settings != nil && valueOf(p.Settings) != "" {
-				values, listed = append(values, valueOf(p.Settings)), append(listed, p.Name+" has "+valueOf(p.Settings))
-			}
-		}
-		if len(slices.Compact(values)) > 1 {
-			warnings = append(warnings, health.Newf(health.PeerAddressesDiffer, "", "the peers disagree on %s: %s", name, strings.Join(listed, ", ")).WithSubject(name))
+	var values, listed []string
+	for _, p := range peers {
+		if p.Settings != nil {
+			vip := cmp.Or(p.Settings.VIP, "none")
+			values, listed = append(values, vip), append(listed, p.Name+" has "+vip)
 		}
 	}
-	compare("the virtual IP", func(s *settings) string { return cmp.Or(s.VIP, "none") })
-	compare("loadBalancerAddresses", func(s *settings) string { return strings.Join(s.Pool, " ") })
+	if len(slices.Compact(values)) > 1 {
+		warnings = append(warnings, health.Newf(health.PeerAddressesDiffer, "", "the peers disagree on the virtual IP: %s", strings.Join(listed, ", ")).WithSubject("the virtual IP"))
+	}
 	if problem := vipProblem(peers); problem != "" {
 		warnings = append(warnings, health.New(health.ReaddressFailing, "", problem))
 	}
