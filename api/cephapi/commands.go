@@ -9,6 +9,7 @@ import (
 // The routes of `controld storage`. A change answers with a sequence of Progress values.
 var (
 	StatusRoute     = hostapi.Define[hostapi.None, Status](hostapi.Spec{Method: "GET", Path: "/v1/storage", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing})
+	LayoutRoute     = hostapi.Define[hostapi.None, Layout](hostapi.Spec{Method: "GET", Path: "/v1/storage/layout", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore})
 	ConnectRoute    = commandRoute[ConnectRequest]("connect", "Connected to a Ceph cluster")
 	DisconnectRoute = commandRoute[hostapi.None]("disconnect", "Disconnected from the Ceph cluster")
 	EnableRoute     = commandRoute[EnableRequest]("enable", "Began to set up Ceph's monitors")
@@ -59,6 +60,29 @@ type AddDiskRequest struct {
 // RemoveDiskRequest names an OSD.
 type RemoveDiskRequest struct {
 	ID int `json:"id"`
+}
+
+// Layout is what the commands have set up, according to the store. It must not be logged.
+type Layout struct {
+	// FSID is empty if the cluster has no Ceph.
+	FSID string `json:"fsid,omitempty"`
+	// Connection is set for a Ceph cluster that Tripod has not set up, and the other fields for one that it has.
+	Connection *ConnectRequest `json:"connection,omitempty"`
+	// Monitors are sorted node names. Unfinished means that their setup is under way or has failed.
+	Monitors   []string `json:"monitors,omitempty"`
+	Unfinished bool     `json:"unfinished,omitempty"`
+	// Disks are sorted by node and device.
+	Disks []AddedDisk `json:"disks,omitempty"`
+	// Enabling and Adding are the requests that are under way.
+	Enabling []string         `json:"enabling,omitempty"`
+	Adding   []AddDiskRequest `json:"adding,omitempty"`
+}
+
+// AddedDisk is an OSD with the request that has added it. If that is not known, the device has the kernel's name, and the
+// memory is 0.
+type AddedDisk struct {
+	ID int `json:"id"`
+	AddDiskRequest
 }
 
 // Status is the output of `controld storage`. Sizes count every copy.

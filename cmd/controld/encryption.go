@@ -15,9 +15,6 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
-// rewriteStallTimeout is how long a command waits without progress. It covers a restart and an election.
-const rewriteStallTimeout = 2 * time.Minute
-
 func encryptionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "encryption",
@@ -118,34 +115,15 @@ Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
 
 // awaitSecretsEncrypted prints the progress until the leader has rewritten all Secrets with the current key.
 func awaitSecretsEncrypted(ctx context.Context, out io.Writer) error {
-	return awaitRewrite(ctx, out, securityapi.NewClient(admin).SecretEncryption, time.Second, rewriteStallTimeout)
+	return awaitRewrite(ctx, out, securityapi.NewClient(admin).SecretEncryption, time.Second, securityapi.RewriteStallTimeout)
 }
 
 func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Context) (securityapi.SecretEncryption, error), interval, stallTimeout time.Duration) error {
-	const hint = "the cluster continues by itself; see `controld encryption status` and `controld status`"
-	pending, lastProgress := 0, time.Now()
-	for progress := cli.Watch(out, interval); progress.Next(ctx); {
-		status, err := getStatus(ctx)
-		switch {
-		case err != nil: // this peer may be restarting
-		case len(status.Keys) == 0:
-			err = errors.New("the cluster has no encryption key")
-		case status.Problem != "":
-			return errors.New(status.Problem)
-		case status.Pending == 0:
-			return printRewriteResult(out, status)
-		default:
-			err = fmt.Errorf("%s left", cli.Plural(status.Pending, "object"))
-			if status.Pending != pending {
-				pending, lastProgress = status.Pending, time.Now()
-				progress.Show(fmt.Sprintf("encrypting Secrets: %d left", pending))
-			}
-		}
-		if time.Since(lastProgress) > stallTimeout {
-			return fmt.Errorf("encrypting Secrets made no progress for %v (%w): %s", stallTimeout, err, hint)
-		}
+	status, err := securityapi.AwaitRewrite(ctx, getStatus, interval, stallTimeout, cli.Watch(out, 0).Show)
+	if err != nil {
+		return err
 	}
-	return fmt.Errorf("stopped waiting for Secrets to be encrypted (%w): %s", ctx.Err(), hint)
+	return printRewriteResult(out, status)
 }
 
 func printRewriteResult(out io.Writer, status securityapi.SecretEncryption) error {

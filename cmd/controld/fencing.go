@@ -113,46 +113,20 @@ func warnAboutFewVoters(ctx context.Context, out io.Writer, getStatus func(conte
 
 // awaitFencing waits until the Ready nodes have applied the setting, and reports all nodes that have not.
 func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Context) (fencingapi.FencingStatus, error), enabled bool, timeout time.Duration) error {
-	const hint = "the cluster continues by itself; see `controld fencing status`"
-	for progress := cli.Watch(out, 500*time.Millisecond); progress.Next(ctx); {
-		status, err := getStatus(ctx)
-		pending, wait := pendingFencingNodes(status)
-		expired := progress.Elapsed() >= timeout
-		switch {
-		case err != nil && expired:
-			return fmt.Errorf("cannot read the fencing status (%w): %s", err, hint)
-		case err != nil: // This peer may be restarting.
-		case status.Enabled != enabled:
-			return errors.New("another command has changed the setting: see `controld fencing status`")
-		case !wait || expired:
-			if err := printFencingStatus(out, status); err != nil || len(pending) == 0 {
-				return err
-			}
-			return cli.Exit(cli.ExitDegraded, errors.Join(pending...))
-		case len(pending) > 0 && cli.IsTerminal(out):
-			progress.Show("waiting for " + cli.Plural(len(pending), "node"))
+	progress := cli.Watch(out, 0)
+	status, err := fencingapi.Await(ctx, getStatus, enabled, timeout, func(nodes int) {
+		if cli.IsTerminal(out) {
+			progress.Show("waiting for " + cli.Plural(nodes, "node"))
 		}
+	})
+	if err != nil {
+		return err
 	}
-	return fmt.Errorf("stopped waiting for the nodes (%w): %s", ctx.Err(), hint)
-}
-
-// pendingFencingNodes returns an error for each node that has not applied the setting, and whether waiting can help.
-func pendingFencingNodes(status fencingapi.FencingStatus) (pending []error, wait bool) {
-	for _, n := range status.Nodes {
-		switch n.State {
-		case fencingapi.FencingOff, fencingapi.FencingSuspended:
-		case fencingapi.FencingArmed:
-			wait = wait || n.Ready && (n.WitnessesChanging || n.LeaseTimeChanging)
-			if n.LeaseTimeChanging {
-				pending = append(pending, fmt.Errorf("node %s still has a lease time of %ds: see `noded fencing status` there", n.Name, n.LeaseSeconds))
-			}
-		default:
-			pending = append(pending, fmt.Errorf("node %s is %s: %s", n.Name, n.State, n.Reason))
-			lacksWitness := status.Enabled && len(status.Nodes) == 1 && n.Lease != ""
-			wait = wait || (n.Ready || n.Joining) && !lacksWitness
-		}
+	pending, _ := status.Pending()
+	if err := printFencingStatus(out, status); err != nil || len(pending) == 0 {
+		return err
 	}
-	return pending, wait
+	return cli.Exit(cli.ExitDegraded, errors.Join(pending...))
 }
 
 func fencingStatusCommand() *cobra.Command {

@@ -111,22 +111,7 @@ func runHarden(c *cobra.Command, q securityapi.HardenRequest, wait time.Duration
 	})
 }
 
-// awaitSecurityRollout waits until all peers and Ready nodes run with the settings. It tolerates errors, because the
-// local peer restarts meanwhile.
+// awaitSecurityRollout waits until all peers and Ready nodes run with the settings.
 func awaitSecurityRollout(ctx context.Context, status func(context.Context) (peer.SecurityStatus, error), want security.Settings, out io.Writer) (peer.SecurityStatus, error) {
-	pending := "this peer"
-	for progress := cli.Watch(out, time.Second); progress.Next(ctx); {
-		s, err := status(ctx)
-		switch {
-		case err != nil:
-		case s.Settings != want:
-			return s, fmt.Errorf("another command has changed the settings to: %s", s.Settings)
-		case len(s.Pending) == 0:
-			return s, nil
-		default:
-			pending = inspect.SummarizeHosts(s.Pending)
-			progress.Show("waiting for " + pending)
-		}
-	}
-	return peer.SecurityStatus{}, fmt.Errorf("the settings are stored, but not yet applied on %s: the rollout continues; see `controld status`, and run this command again to wait for it", pending)
+	return securityapi.AwaitRollout(ctx, status, want, cli.Watch(out, 0).Show)
 }

@@ -139,20 +139,7 @@ var dualStackDefaults = networks.Default(networks.IPv4, networks.IPv6)
 
 func defaultCIDRHelp(r networks.Ranges) string { return fmt.Sprintf("(default %s or %s)", r[0], r[1]) }
 
-// awaitNetworks waits until every peer and node uses the cluster's CIDRs, and prints which host it is waiting for. It
-// tolerates errors, because the local peer restarts meanwhile.
+// awaitNetworks waits until every peer and node uses the cluster's CIDRs, and prints which host it is waiting for.
 func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer, change string) (networksapi.NetworksStatus, error) {
-	pending := "this peer"
-	for progress := cli.Watch(out, time.Second); progress.Next(ctx); {
-		s, err := networksapi.NewClient(admin).Networks(ctx)
-		if err != nil {
-			continue
-		}
-		if len(s.Waiting) == 0 {
-			return s, nil
-		}
-		pending = s.Waiting[0]
-		progress.Show("waiting for " + pending)
-	}
-	return networksapi.NetworksStatus{}, fmt.Errorf("%s, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", change, pending)
+	return networksapi.NewClient(admin).Await(ctx, change, cli.Watch(out, 0).Show)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -67,25 +66,9 @@ func printStorage(w io.Writer, s cephapi.Status) error {
 // changeStorage confirms a change, prints its progress, and then prints done. A warning makes the exit code 2.
 func changeStorage[Request any](c *cobra.Command, route hostapi.Route[Request, hostapi.Raw], request Request, effects, done string) error {
 	warned := false
-	sent, err := confirmAndSend(c, cli.Plan{Effects: effects}, func(ctx context.Context) error {
-		response, err := hostapi.Open(ctx, admin, route, request)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
-		for steps := json.NewDecoder(response.Body); ; {
-			var step cephapi.Progress
-			switch err := steps.Decode(&step); {
-			case err != nil:
-				return fmt.Errorf("the command was interrupted, but the change may continue: %w: run the command again to complete it", err)
-			case step.Error != "":
-				return errors.New(step.Error)
-			case step.Done:
-				return nil
-			}
-			warned = warned || strings.HasPrefix(step.Message, cephapi.WarningPrefix)
-			fmt.Fprintln(c.OutOrStdout(), step.Message)
-		}
+	sent, err := confirmAndSend(c, cli.Plan{Effects: effects}, func(ctx context.Context) (err error) {
+		warned, err = cephapi.Change(ctx, admin, route, request, c.OutOrStdout())
+		return err
 	})
 	if !sent {
 		return err

@@ -1,25 +1,14 @@
 package main
 
 import (
-	"encoding/base64"
 	"fmt"
-	"io"
-	"net/netip"
-	"os"
-	"regexp"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
-
-const maxKeyringBytes = 64 << 10
-
-var keyringEntry = regexp.MustCompile(`\[client\.([^\]]+)\][^\[]*?\bkey\s*=\s*(\S+)`)
 
 func storageConnectCommand() *cobra.Command {
 	var request cephapi.ConnectRequest
@@ -39,13 +28,13 @@ warning.`,
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, monitors []string) (err error) {
-			if request.Monitors, err = parseMonitors(splitAtCommas(monitors)); err != nil {
+			if request.Monitors, err = cephapi.ParseMonitors(splitAtCommas(monitors)); err != nil {
 				return err
 			}
 			if request.BlockPool+request.FileSystem == "" || keyring == "" {
 				return fmt.Errorf("give --keyring, and at least one of --pool and --file-system")
 			}
-			if request.User, request.Key, err = readKeyring(keyring); err != nil {
+			if request.User, request.Key, err = cephapi.ReadKeyring(keyring); err != nil {
 				return err
 			}
 			return changeStorage(c, cephapi.ConnectRoute, request, "The peers will store the key of client."+request.User+", and all nodes will get Ceph's client.",
@@ -60,43 +49,6 @@ warning.`,
 	cli.CompleteFlag(c, "pool", cli.Values())
 	cli.CompleteFlag(c, "file-system", cli.Values())
 	return c
-}
-
-func parseMonitors(texts []string) (monitors []netip.AddrPort, _ error) {
-	for _, text := range texts {
-		text = strings.TrimSuffix(strings.TrimPrefix(text, "v2:"), "/0") // This is how `ceph mon dump` prints them.
-		monitor, err := netip.ParseAddrPort(text)
-		if address, plainErr := netip.ParseAddr(text); plainErr == nil {
-			monitor, err = netip.AddrPortFrom(address, cephapi.MonitorPort), nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("invalid monitor %q: use an IP address from `ceph mon dump`", text)
-		}
-		if monitor.Port() == 6789 {
-			return nil, fmt.Errorf("the port of %s is for Ceph's unencrypted protocol: use the monitor's v2 address, usually with port %d", text, cephapi.MonitorPort)
-		}
-		monitors = append(monitors, monitor)
-	}
-	return monitors, nil
-}
-
-// readKeyring returns the only user in a keyring file. Its errors do not quote the file.
-func readKeyring(path string) (user, key string, _ error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return "", "", err
-	}
-	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, maxKeyringBytes))
-	if err != nil {
-		return "", "", err
-	}
-	if entries := keyringEntry.FindAllStringSubmatch(string(textfile.Normalize(data)), -1); len(entries) == 1 {
-		if _, err := base64.StdEncoding.DecodeString(entries[0][2]); err == nil {
-			return entries[0][1], entries[0][2], nil
-		}
-	}
-	return "", "", fmt.Errorf("%s is not a keyring with exactly one user: write one with `ceph auth get client.NAME -o FILE`", path)
 }
 
 func storageDisconnectCommand() *cobra.Command {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/features/upgrade/upkeep"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
@@ -65,7 +64,7 @@ func printUpgradePlan(w io.Writer, p upgrade.Plan) error {
 	for _, host := range p.Hosts[min(p.At, len(p.Hosts)):] {
 		steps = append(steps, host.String())
 	}
-	_, err := fmt.Fprintf(w, "install: %s\norder:   %s\ndrain:   %t\nreboot:  %t\n", describeUpgradeTarget(p), inspect.SummarizeHosts(steps), p.Drain, p.Reboot)
+	_, err := fmt.Fprintf(w, "install: %s\norder:   %s\ndrain:   %t\nreboot:  %t\n", describeUpgradeTarget(p), peer.SummarizeHosts(steps), p.Drain, p.Reboot)
 	return err
 }
 

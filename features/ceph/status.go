@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
 )
@@ -106,5 +107,27 @@ func (c Client) Disks(ctx context.Context) (disks []cephapi.Disk, _ error) {
 		disks = append(disks, disk)
 	}
 	slices.SortFunc(disks, func(a, b cephapi.Disk) int { return cmp.Compare(a.ID, b.ID) })
+	return disks, nil
+}
+
+// DiskDevices returns the ID, the host and the device's path of each OSD. One that has never started has only an ID. Unlike
+// Disks, it needs no manager.
+func (c Client) DiskDevices(ctx context.Context) (disks []cephapi.Disk, _ error) {
+	metadata, err := query[[]struct {
+		ID                int
+		Hostname, Devices string
+		// Path is set only for an OSD on a file.
+		Path string `json:"bluestore_bdev_path"`
+	}](ctx, c, "ceph", "osd", "metadata")
+	if err != nil {
+		return nil, fmt.Errorf("list Ceph's disks: %w", err)
+	}
+	for _, m := range metadata {
+		device := m.Path
+		if name, _, _ := strings.Cut(m.Devices, ","); device == "" && name != "" {
+			device = "/dev/" + name
+		}
+		disks = append(disks, cephapi.Disk{ID: m.ID, Host: m.Hostname, Device: cmp.Or(device, fmt.Sprintf("/var/lib/ceph/osd/ceph-%d/block", m.ID))})
+	}
 	return disks, nil
 }

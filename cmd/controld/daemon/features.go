@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"path/filepath"
+
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/feeds"
 	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
@@ -24,6 +27,7 @@ import (
 	restorepeer "github.com/tripod-cluster/tripod/features/restore/peer"
 	"github.com/tripod-cluster/tripod/features/security/peer/adminaccess"
 	"github.com/tripod-cluster/tripod/features/security/peer/cis"
+	"github.com/tripod-cluster/tripod/features/siteconfig/peer/sitesections"
 	sitednspeer "github.com/tripod-cluster/tripod/features/sitedns/peer"
 	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
 	timesyncpeer "github.com/tripod-cluster/tripod/features/timesync/peer"
@@ -108,6 +112,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		splitbrain.Feature(local),
 		addresspool.Feature(p.api),
 		sitednspeer.Feature(local),
+		sitesections.Feature(local, p.certs.Rotator.Document, peer.NewAdmin(filepath.Join(o.RuntimeDir, filepath.Base(peer.AdminSocket)))),
 		restorepeer.Feature(p.api.Client),
 		adminaccess.Feature(local),
 		p.heartbeats.Feature(),

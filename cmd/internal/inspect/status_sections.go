@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
@@ -81,18 +80,9 @@ func PrintSecurityStatus(w io.Writer, s *peer.SecurityStatus) {
 	}
 	fmt.Fprintf(w, "security: %s\n", s.Settings)
 	if len(s.Pending) > 0 {
-		fmt.Fprintf(w, "note: the security settings are not yet applied on %s\n", SummarizeHosts(s.Pending))
+		fmt.Fprintf(w, "note: the security settings are not yet applied on %s\n", peer.SummarizeHosts(s.Pending))
 	}
 	if len(s.OfflineNodes) > 0 {
-		fmt.Fprintf(w, "note: these nodes are not ready, and apply the security settings when they return: %s\n", SummarizeHosts(s.OfflineNodes))
+		fmt.Fprintf(w, "note: these nodes are not ready, and apply the security settings when they return: %s\n", peer.SummarizeHosts(s.OfflineNodes))
 	}
-}
-
-// SummarizeHosts names the first few hosts and counts the others.
-func SummarizeHosts(hosts []string) string {
-	const shown = 6
-	if len(hosts) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(hosts[:shown], ", "), len(hosts)-shown)
-	}
-	return strings.Join(hosts, ", ")
 }

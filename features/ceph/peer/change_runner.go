@@ -165,6 +165,11 @@ func (r changeRunner) step(ctx context.Context, c *Change) (*stepResult, error) 
 
 // runStep does the work of a change's phase.
 func (m *Manager) runStep(ctx context.Context, c Change, report progress) stepResult {
+	if c.Phase == phaseCreateMonitors || c.Phase == phaseReplaceMonitors {
+		if err := m.recordSetup(ctx, c.FSID, true); err != nil {
+			return stepResult{err: err}
+		}
+	}
 	switch c.Phase {
 	case phaseInstallDaemons:
 		return stepResult{err: m.installDaemons(ctx, c.Request.Enable.Nodes, report)}

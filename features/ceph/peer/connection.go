@@ -97,7 +97,7 @@ func (m *Manager) save(ctx context.Context, c *connection, guards ...records.Ver
 	return err
 }
 
-// refresh stores the current monitors and hosts of Ceph.
+// refresh stores the current monitors, hosts and disks of Ceph.
 func (m *Manager) refresh(ctx context.Context) error {
 	return records.Retry(func() error { return m.tryRefresh(ctx) })
 }
@@ -114,6 +114,9 @@ func (m *Manager) tryRefresh(ctx context.Context) error {
 	daemons, err := c.client().Daemons(ctx)
 	if err != nil {
 		return err
+	}
+	if err := m.refreshDisks(ctx, c, daemons); err != nil {
+		m.Log.Warn("cannot store the list of Ceph's disks", "err", err) // The next refresh tries again, and the monitors matter more.
 	}
 	if len(monitors.Addresses) == 0 || maps.Equal(monitors.Addresses, c.Monitors) && slices.Equal(daemons.Hosts(), c.Hosts) {
 		return nil

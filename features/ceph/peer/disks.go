@@ -129,6 +129,9 @@ func (m *Manager) startDisk(ctx context.Context, request cephapi.AddDiskRequest,
 	if err != nil {
 		return err
 	}
+	if err := m.recordDisk(ctx, c.FSID, cephapi.AddedDisk{ID: id, AddDiskRequest: request}); err != nil {
+		return err
+	}
 	if err := c.client().SetDiskMemory(ctx, id, request.Memory); err != nil {
 		return err
 	}

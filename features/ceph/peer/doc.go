@@ -1,7 +1,7 @@
 // Package peer is a peer's part of volumes on Ceph. docs/decisions/0050-volumes-on-ceph.md has the reasons.
 //
-// The store holds only how to reach Ceph (connection.go), and the changes of its hosts and disks (change_store.go). While
-// it has no connection, nothing here calls Ceph.
+// The store holds only how to reach Ceph (connection.go), how its disks were added (layout.go), and the changes of its hosts
+// and disks (change_store.go). While it has no connection, nothing here calls Ceph.
 //
 //   - Every peer gives nodes access to the volumes that are attached to them (access.go), and reports Ceph's health.
 //   - Upgrades, power commands, `controld whatif` and `controld readdress` ask before they affect a host (operations.go).

@@ -264,7 +264,10 @@ func (m *Manager) createPools(ctx context.Context, nodes []string, report progre
 	classesErr := m.ensureClasses(ctx, c)
 	refreshErr := m.refresh(ctx)
 	listsErr := m.updateMonitorLists(ctx, c, nodes, report)
-	return errors.Join(classesErr, refreshErr, listsErr)
+	if err := errors.Join(classesErr, refreshErr, listsErr); err != nil {
+		return err
+	}
+	return m.recordSetup(ctx, c.FSID, false)
 }
 
 // updateMonitorLists rewrites ceph.conf on the hosts that have only disks. Their OSDs read it when they start.

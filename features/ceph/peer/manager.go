@@ -46,7 +46,7 @@ func New(local *feature.Peer, secrets *secretstore.Store) *Manager {
 func (m *Manager) Feature() feature.Feature {
 	return feature.Feature{
 		Tasks:       []feature.Task{{Name: "Ceph health", Run: m.monitorHealth}, {Name: "Ceph rollback guard", Run: m.rollback.run}},
-		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("ceph", m.lead), feature.ReadyAtOnce("ceph-changes", m.leadChanges)},
+		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("ceph", m.lead), feature.ReadyAtOnce("ceph-changes", m.leadChanges), feature.ReadyAtOnce("ceph-clients", m.leadClients)},
 		Operations:  feature.Operations{operation.StorageChange: m.Changes.Unfinished},
 		Routes: []hostapi.Handler{
 			hostapi.Handle(cephapi.AttachRoute, m.attach),
@@ -56,6 +56,7 @@ func (m *Manager) Feature() feature.Feature {
 			hostapi.Handle(cephapi.JobAttachRoute, m.attachForJob),
 			hostapi.Handle(toolsRoute, findTools),
 			hostapi.Handle(cephapi.StatusRoute, hostapi.NoRequest(m.status)),
+			hostapi.Handle(cephapi.LayoutRoute, hostapi.NoRequest(m.layout)),
 			handleChange(m, cephapi.ConnectRoute, withoutChanges(m, m.connect)),
 			handleChange(m, cephapi.DisconnectRoute, withoutChanges(m, m.disconnect)),
 			handleChange(m, cephapi.EnableRoute, m.enable),

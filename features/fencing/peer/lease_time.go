@@ -25,18 +25,6 @@ func (s settings) leaseTime() time.Duration {
 	return max(fencing.Duration, time.Duration(s.leaseSeconds)*time.Second)
 }
 
-// parseLeaseTime returns the lease time in seconds, or 0 for an empty text.
-func parseLeaseTime(text string) (int, error) {
-	if text == "" {
-		return 0, nil
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil || d < fencing.Duration || d > fencing.MaxLeaseTime || d%time.Second != 0 {
-		return 0, fmt.Errorf("--lease-time %q is not valid: use whole seconds from %v to %.0fs", text, fencing.Duration, fencing.MaxLeaseTime.Seconds())
-	}
-	return int(d.Seconds()), nil
-}
-
 // leaseTimeAdvice returns what could make a node's lease expire although its host is healthy.
 func leaseTimeAdvice(n nodeLease, leaseTime time.Duration) (advice []string) {
 	for _, bond := range n.Lease.Report.Bonds {

@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/fencing"
 	"github.com/tripod-cluster/tripod/api/machine"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
+	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -181,6 +182,6 @@ func fencedAndLimit(s settings, nodes []nodeLease) (fenced, limit int) {
 			fenced++
 		}
 	}
-	limit, _ = limitFor(s.maxFenced(), total) // An invalid limit allows no node.
+	limit, _ = fencingapi.LimitFor(s.maxFenced(), total) // An invalid limit allows no node.
 	return fenced, limit
 }

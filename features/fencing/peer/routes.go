@@ -101,6 +101,7 @@ func (m *Manager) Routes() []hostapi.Handler {
 			}
 			return status, err
 		}),
+		hostapi.Handle(fencingapi.SettingsRoute, hostapi.NoRequest(m.currentSettings)),
 		hostapi.Handle(fencingapi.SetFencingRoute, hostapi.NoResponse(m.Configure)),
 		hostapi.Handle(fencingapi.FenceNodeRoute, hostapi.NoResponse(func(ctx context.Context, q fencingapi.FenceNodeRequest) error {
 			return m.FenceNode(ctx, q.Node)

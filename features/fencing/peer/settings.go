@@ -5,8 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"strconv"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/features/fencing/fencingapi"
@@ -36,27 +34,23 @@ func (s settings) allowsRevoking(r record) bool {
 	return s.Enabled && r.Epoch == s.Epoch && r.Lease.Revocable()
 }
 
-// limitFor returns how many of so many nodes may be fenced. A percentage is rounded down, but allows at least one.
-func limitFor(maxFenced string, nodes int) (int, error) {
-	digits, percent := strings.CutSuffix(maxFenced, "%")
-	n, err := strconv.Atoi(digits)
-	switch {
-	case err != nil || n < 1 || percent && n > 100:
-		return 0, fmt.Errorf("--max-fenced %q is not valid: use a positive number of nodes, or a percentage from 1%% to 100%%", maxFenced)
-	case percent:
-		return max(1, nodes*n/100), nil
+// currentSettings returns the request that yields the stored settings.
+func (m *Manager) currentSettings(context.Context) (fencingapi.FencingRequest, error) {
+	s, _, err := m.leases.settings()
+	if !s.Enabled {
+		s.leaseSeconds = cmp.Or(s.leaseSeconds, defaultLeaseSeconds)
 	}
-	return n, nil
+	return fencingapi.FencingRequest{Enabled: s.Enabled, MaxFenced: s.maxFenced(), LeaseTime: fmt.Sprintf("%.0fs", s.leaseTime().Seconds())}, err
 }
 
 // Configure stores the settings. It changes nothing if they are in effect already.
 func (m *Manager) Configure(ctx context.Context, request fencingapi.FencingRequest) error {
-	if _, err := limitFor(cmp.Or(request.MaxFenced, defaultMaxFenced), 0); err != nil {
-		return err
+	if _, err := fencingapi.LimitFor(cmp.Or(request.MaxFenced, defaultMaxFenced), 0); err != nil {
+		return fmt.Errorf("--max-fenced %w", err)
 	}
-	leaseSeconds, err := parseLeaseTime(request.LeaseTime)
+	leaseSeconds, err := fencingapi.ParseLeaseTime(request.LeaseTime)
 	if err != nil {
-		return err
+		return fmt.Errorf("--lease-time %w", err)
 	}
 	return records.Retry(func() error { return m.tryConfigure(ctx, request, leaseSeconds) })
 }

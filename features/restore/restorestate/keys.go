@@ -72,6 +72,7 @@ var keyRules = []keyRule{
 	{"/tripod/operations/", fromSnapshot, ""},
 	{"/tripod/poweroff/", fromSnapshot, ""},
 	{"/tripod/replaced", fromSnapshot, ""},
+	{"/tripod/site-deferred/", fromSnapshot, ""},
 	{"/tripod/storage/changes/", fromSnapshot, ""},
 	{"/tripod/upgrade/", fromSnapshot, ""},
 	{"/tripod/upgraded", fromSnapshot, ""},

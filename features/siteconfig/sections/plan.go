@@ -3,9 +3,11 @@ package sections
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 
-	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // Changes is what it takes to make the site equal to a file.
@@ -40,21 +42,93 @@ type Step struct {
 // ErrUnverified means that a step has stored its change, but a part of it has failed or is not verified.
 var ErrUnverified = errors.New("the change is stored, but not verified")
 
-// KeyringFile is the value of storage.externalCeph.keyring in an export.
-const KeyringFile = "ceph.keyring"
-
-var errPending = errors.New("the sections of the site file are not available in this build")
-
-// Validate checks what does not depend on the site. It joins the errors, each of which begins with a dotted key and ": ".
-func (s Sections) Validate() error { return nil }
-
-// Export returns the site's sections, and the contents of the secret files that they name, by relative path.
-func Export(ctx context.Context, admin *peer.Admin) (_ Sections, files map[string][]byte, _ error) {
-	return Sections{}, nil, errPending
-}
-
 // Plan changes nothing. dir is the base of relative paths in want. If want has a change that is impossible, the error is
 // like that of Validate. What needs hosts that have not joined is deferred by a step, so a new site needs only Plan too.
-func Plan(ctx context.Context, admin *peer.Admin, want Sections, dir string) (Changes, error) {
-	return Changes{}, errPending
+func Plan(ctx context.Context, admin hostapi.Target, want Sections, dir string) (Changes, error) {
+	if err := want.Validate(); err != nil {
+		return Changes{}, err
+	}
+	have, err := observe(ctx, admin, want)
+	if err != nil {
+		return Changes{}, err
+	}
+	p := planner{admin: admin, have: have}
+	// The quick changes come first, and a pool may have to leave the addresses into which the pod network grows. Fencing is
+	// armed after the restarts. Ceph takes longest, and restarts noded.
+	p.planUnfinishedRollouts()
+	p.planDNS(want.DNS)
+	p.planPools(want.AddressPools)
+	p.planNetwork(want.Network)
+	p.planSecurity(want.Security)
+	p.planFencing(want.Fencing)
+	p.planStorage(want.Storage, dir)
+	if err := errors.Join(p.refusals...); err != nil {
+		return Changes{}, err
+	}
+	return p.Changes, nil
 }
+
+// planner compares a site's state with valid sections. Only the steps that it adds call admin.
+type planner struct {
+	Changes
+	admin    hostapi.Target
+	have     state
+	refusals keyErrors
+}
+
+func (p *planner) add(s Step) {
+	s.Disruptive = s.Effects != ""
+	if s.Check == nil {
+		s.Check = noCheck
+	}
+	p.Steps = append(p.Steps, s)
+}
+
+// addRequest adds a step whose dry run and change are the same idempotent request. await may be nil.
+func (p *planner) addRequest(s Step, send, await runFunc) {
+	if s.Check == nil {
+		s.Check = func(ctx context.Context) error { return send(hostapi.WithDryRun(ctx), io.Discard) }
+	}
+	s.Run = func(ctx context.Context, out io.Writer) error {
+		if err := persist(ctx, p.admin, out, send); err != nil || await == nil {
+			return err
+		}
+		return await(ctx, out)
+	}
+	p.add(s)
+}
+
+func (p *planner) notef(key, format string, args ...any) {
+	p.Notes = append(p.Notes, key+": "+fmt.Sprintf(format, args...))
+}
+
+// keyErrors collects errors that begin with a dotted key.
+type keyErrors []error
+
+// add ignores nil.
+func (e *keyErrors) add(key string, err error) {
+	if err != nil {
+		*e = append(*e, fmt.Errorf("%s: %w", key, err))
+	}
+}
+
+func (e *keyErrors) addf(key, format string, args ...any) { e.add(key, fmt.Errorf(format, args...)) }
+
+// list writes values for a description.
+func list(values []string) string {
+	if len(values) == 0 {
+		return None
+	}
+	return strings.Join(values, ", ")
+}
+
+// differences describes the keys of a section that change.
+type differences []string
+
+func (d *differences) compare(name, from, to string) {
+	if from != to {
+		*d = append(*d, fmt.Sprintf("%s from %s to %s", name, from, to))
+	}
+}
+
+func (d differences) String() string { return strings.Join(d, "; ") }

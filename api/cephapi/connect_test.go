@@ -1,4 +1,4 @@
-package main
+package cephapi
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ func TestReadKeyring_AcceptsOneUserAndQuotesNoKey(t *testing.T) {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		user, key, err := readKeyring(path)
+		user, key, err := ReadKeyring(path)
 		if valid != (err == nil) || valid && user+" "+key != "tripod c2VjcmV0" || !valid && strings.Contains(err.Error(), "c2VjcmV0") {
 			t.Errorf("%q: got %q, %q and the error %v, want valid=%v", content, user, key, err, valid)
 		}
@@ -26,11 +26,11 @@ func TestReadKeyring_AcceptsOneUserAndQuotesNoKey(t *testing.T) {
 }
 
 func TestParseMonitors_RefusesTheUnencryptedPort(t *testing.T) {
-	got, err := parseMonitors([]string{"192.0.2.1", "v2:192.0.2.2:3301/0", "2001:db8::1"})
+	got, err := ParseMonitors([]string{"192.0.2.1", "v2:192.0.2.2:3301/0", "2001:db8::1"})
 	if want := "[192.0.2.1:3300 192.0.2.2:3301 [2001:db8::1]:3300]"; err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and the error %v, want %s", got, err, want)
 	}
-	if _, err := parseMonitors([]string{"192.0.2.1:6789"}); err == nil || !strings.Contains(err.Error(), "3300") {
+	if _, err := ParseMonitors([]string{"192.0.2.1:6789"}); err == nil || !strings.Contains(err.Error(), "3300") {
 		t.Errorf("got %v, want an error that names the port 3300", err)
 	}
 }
