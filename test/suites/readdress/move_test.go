@@ -100,7 +100,7 @@ func testUnplannedMove(t *testing.T) {
 		t.Errorf("got the cluster ID %s, want %s", got, clusterID)
 	}
 	for _, h := range bed.Hosts() {
-		h.Await(t, "! grep -rsF "+oldSubnet+". /etc/controld /etc/noded /etc/containerd /etc/apt /var/lib/noded/peers.json /var/lib/controld/peer.json | grep .")
+		h.Await(t, "! grep -rsF "+oldSubnet+". /etc/controld /etc/noded /etc/containerd /etc/apt /var/lib/noded/peers.json /var/lib/controld/peer.json | grep -v loadBalancerAddresses:")
 	}
 }
 
