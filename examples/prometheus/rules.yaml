@@ -522,7 +522,7 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: "The peers disagree on the virtual IP or on loadBalancerAddresses."
+      summary: "The peers disagree on the virtual IP."
       description: "Complete or cancel the change that `controld readdress` shows. If there is none, correct the peer that differs. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPeerCertificateExpiring
     expr: max by (code, node) (tripod_health_warnings{code="peer-certificate-expiring"}) > 0
@@ -706,6 +706,13 @@ groups:
     annotations:
       summary: "A setting was taken back, because a peer did not serve with it."
       description: "`controld config` shows the reason. Set a corrected value. To keep the old one, run `controld config export | controld config apply -`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSiteWorkFailing
+    expr: max by (code, node) (tripod_health_warnings{code="site-work-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The leader cannot set up what the site file lists for Ceph."
+      description: "Correct the cause that the message names. The leader tries again within two minutes. To cancel the work, apply a site file that does not list it. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodSplitBrain
     expr: max by (code, node) (tripod_health_warnings{code="split-brain"}) > 0
     for: 5m
