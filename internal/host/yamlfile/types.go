@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
@@ -18,9 +20,14 @@ type Descriptions struct {
 	Scalars map[reflect.Type]string
 	// Items describes the items of lists of strings, by the list's key.
 	Items map[string]string
+	// Strict also reports unknown keys, and keys without a value.
+	Strict bool
+	// Misplaced says, by key, where the value of an unknown key belongs.
+	Misplaced map[string]string
 }
 
 // CheckTypes reports the values in a JSON document that do not fit the type t, using the configuration file's terms.
+// It joins the errors, each of which begins with its key.
 func CheckTypes(document []byte, t reflect.Type, forms Descriptions) error {
 	d := json.NewDecoder(bytes.NewReader(document))
 	d.UseNumber()
@@ -32,8 +39,18 @@ func CheckTypes(document []byte, t reflect.Type, forms Descriptions) error {
 }
 
 func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error {
+	if v == nil && forms.Strict {
+		return []error{fmt.Errorf("%s: the value is missing: write one ([] and {} are empty), or remove the line", key)}
+	}
 	if v == nil { // a key without a value has its default
 		return nil
+	}
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	text := func() []byte {
+		encoded, _ := json.Marshal(v) // cannot fail: v was decoded from JSON
+		return encoded
 	}
 	want := ""
 	var nested []error
@@ -44,15 +61,23 @@ func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error 
 		default:
 			want = forms.Scalars[t]
 		}
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]()):
+		if err := json.Unmarshal(text(), reflect.New(t).Interface()); err != nil {
+			return []error{fmt.Errorf("%s: %w", key, err)}
+		}
 	case t.Kind() == reflect.Struct:
 		m, ok := v.(map[string]any)
 		var names []string
-		for _, field := range reflect.VisibleFields(t) {
-			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			if name != "" && name != "-" {
-				names = append(names, name)
+		for name, field := range Fields(t) {
+			names = append(names, name)
+			if value, isSet := m[name]; isSet {
+				nested = append(nested, forms.typeErrors(joinKey(key, name), value, field.Type)...)
 			}
-			nested = append(nested, forms.typeErrors(strings.TrimPrefix(key+"."+name, "."), m[name], field.Type)...)
+		}
+		for _, name := range slices.Sorted(maps.Keys(m)) {
+			if forms.Strict && !slices.Contains(names, name) {
+				nested = append(nested, forms.unknownKeyError(key, name, names))
+			}
 		}
 		if !ok {
 			want = "a section: lines of KEY: VALUE"
@@ -91,14 +116,22 @@ func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error 
 		if _, ok := v.(bool); !ok {
 			want = "true or false, without quotes"
 		}
-	case t.Kind() == reflect.Float32:
-		if _, ok := v.(json.Number); !ok {
+	case reflect.Zero(t).CanFloat():
+		n, _ := v.(json.Number)
+		if _, err := strconv.ParseFloat(string(n), t.Bits()); err != nil {
 			want = "a number, without quotes"
 		}
-	case t.Kind() == reflect.Int:
-		n, ok := v.(json.Number)
-		if _, err := strconv.Atoi(string(n)); !ok || err != nil {
+	case reflect.Zero(t).CanInt():
+		n, _ := v.(json.Number)
+		if _, err := strconv.ParseInt(string(n), 10, t.Bits()); errors.Is(err, strconv.ErrRange) {
+			want = "a smaller number"
+		} else if err != nil {
 			want = "a whole number, without quotes"
+		}
+	case reflect.Zero(t).CanUint():
+		n, _ := v.(json.Number)
+		if _, err := strconv.ParseUint(string(n), 10, t.Bits()); err != nil {
+			want = fmt.Sprintf("a whole number from 0 to %d, without quotes", uint64(math.MaxUint64)>>(64-t.Bits()))
 		}
 	}
 	if want == "" {
@@ -107,6 +140,23 @@ func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error 
 	if key == "" {
 		key = "the file"
 	}
-	text, _ := json.Marshal(v) // cannot fail: v was decoded from JSON
-	return []error{fmt.Errorf("%s: %s should be %s", key, text, want)}
+	return []error{fmt.Errorf("%s: %s should be %s", key, text(), want)}
+}
+
+// Fields returns the fields of a struct by their keys, with those of embedded structs.
+func Fields(t reflect.Type) iter.Seq2[string, reflect.StructField] {
+	return func(yield func(string, reflect.StructField) bool) {
+		for _, field := range reflect.VisibleFields(t) {
+			if key, _, _ := strings.Cut(field.Tag.Get("json"), ","); key != "" && key != "-" && !yield(key, field) {
+				return
+			}
+		}
+	}
+}
+
+func joinKey(section, name string) string {
+	if section == "" {
+		return name
+	}
+	return section + "." + name
 }
