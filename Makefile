@@ -141,7 +141,7 @@ examples: deps build ## package an Ingress controller and Prometheus in .tripod/
 	@examples/build '$(VERSION)' $(T)
 
 docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, health warnings and their alerts, benchmark tables and charts
-	@go test -tags cluster,system -vet=off -timeout 60m ./test/bench/figure/chart ./test/bench/scalereport ./api/health ./test/suites/compat -run '^TestManual_' -update
+	@go test -tags cluster,system -vet=off -timeout 60m ./test/bench/figure/chart ./test/bench/scalereport ./api/health ./features/siteconfig/sitefile ./test/suites/compat -run '^TestManual_' -update
 
 deps: ## install the Debian packages for building and testing; DEPS=build, fleet, test or full (the default)
 	@packaging/build-deps $(DEPS)

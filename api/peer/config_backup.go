@@ -9,7 +9,9 @@ import (
 
 // BackupDirectory is a backup destination on one peer, such as a removable disk.
 type BackupDirectory struct {
+	// Peer is the name of the peer that has the directory.
 	Peer string `json:"peer,omitempty"`
+	// Path is an existing directory that the user controld owns. Below /mnt, /media or /var/backups, it needs no drop-in.
 	Path string `json:"path,omitempty"`
 }
 

@@ -13,16 +13,20 @@ import (
 
 // S3Config is a bucket of an S3-compatible object store. The zero value is none.
 type S3Config struct {
-	// Endpoint is its URL: https://HOST[:PORT]; http:// sends snapshots in the clear.
+	// Endpoint is the URL of an S3-compatible object store, as `https://HOST` or `https://HOST:PORT`. With `http://`,
+	// snapshots are sent unencrypted.
 	Endpoint string `json:"endpoint,omitempty"`
-	Bucket   string `json:"bucket,omitempty"`
-	// Prefix goes before the names, such as "clusters/a/".
+	// Bucket is the name of the bucket.
+	Bucket string `json:"bucket,omitempty"`
+	// Prefix is an optional prefix for the object names, such as `cluster-a/`.
 	Prefix string `json:"prefix,omitempty"`
+	// Region is the bucket's region, and is optional.
 	Region string `json:"region,omitempty"`
-	// CAFile is the authority of the server's certificate; empty for the system's.
+	// CAFile is the path of the CA certificate for the server. Empty uses the system's CAs.
 	CAFile string `json:"caFile,omitempty" file:"plain"`
-	// AccessKeyFile and SecretKeyFile are files with the credentials.
+	// AccessKeyFile is the path of a file with the access key.
 	AccessKeyFile string `json:"accessKeyFile,omitempty" file:"secret"`
+	// SecretKeyFile is the path of a file with the secret key.
 	SecretKeyFile string `json:"secretKeyFile,omitempty" file:"secret"`
 }
 
@@ -66,15 +70,15 @@ func absolute(required, optional map[string]string) error {
 
 // SSHConfig is a directory of another host, reached by SFTP. The zero value is none.
 type SSHConfig struct {
-	// Address is HOST or HOST:PORT.
+	// Address is the SFTP server, as `HOST` or `HOST:PORT`.
 	Address string `json:"address,omitempty"`
-	User    string `json:"user,omitempty"`
-	// Directory exists there.
+	// User is the user on that server.
+	User string `json:"user,omitempty"`
+	// Directory is an existing directory on that server.
 	Directory string `json:"directory,omitempty"`
-	// KeyFile is a private key without a passphrase.
+	// KeyFile is the path of a private key without a passphrase.
 	KeyFile string `json:"keyFile,omitempty" file:"secret"`
-	// HostKey is the one public key that the host must show, as in known_hosts or in
-	// its /etc/ssh/ssh_host_ed25519_key.pub: "ssh-ed25519 AAAA...".
+	// HostKey is the only host key that is accepted, such as `ssh-ed25519 AAAA...`.
 	HostKey string `json:"hostKey,omitempty"`
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,10 +19,14 @@ import (
 )
 
 // clusterFlags are the flags that init and preflight share.
-type clusterFlags struct{ values enroll.InitOptions }
+type clusterFlags struct {
+	values   enroll.InitOptions
+	siteFile string
+}
 
 func (f *clusterFlags) register(c *cobra.Command) {
 	fl, o := c.Flags(), &f.values
+	fl.StringVar(&f.siteFile, "from", "", `site file that describes the cluster, as from "controld config export"; "-" is standard input`)
 	fl.StringVar(&o.Name, "name", "", "name of this peer (default: the host name in lower case)")
 	fl.StringVar(&o.Advertise, "advertise", "", "address at which other hosts reach this one (default: chosen from the routes)")
 	fl.StringVar(&o.Cluster.VIP, "vip", "", "virtual IP of the API: an unused address on this host's network, held by the leader")
@@ -42,14 +47,17 @@ func (f *clusterFlags) register(c *cobra.Command) {
 	addIgnoredChecksFlag(c, &o.IgnoredChecks)
 }
 
-// options returns the flags that were set, together with the configuration.
-func (f *clusterFlags) options(c *cobra.Command, global *flags) (o enroll.InitOptions, err error) {
+// options returns the flags that were set, together with the configuration and the site file. site is nil without --from.
+func (f *clusterFlags) options(c *cobra.Command, global *flags) (o enroll.InitOptions, site *newSite, err error) {
 	o = f.values
 	if !c.Flags().Changed("node-ports") {
 		o.Cluster.NodePortRange = ""
 	}
-	o.Config, err = global.load()
-	return o, err
+	if o.Config, err = global.load(); err != nil || !c.Flags().Changed("from") {
+		return o, nil, err
+	}
+	site, err = readNewSite(c, f.siteFile, &o)
+	return o, site, err
 }
 
 type initFlags struct {
@@ -72,10 +80,17 @@ first peer, and write an admin kubeconfig. Then print the recovery key and the
 join commands for other hosts. With --token-file and --recovery-key-file, no
 secret is printed. On a host without a time source, also install chrony.
 
+With --from, validate a site file, create the cluster as it describes, and apply
+the rest of it. What needs more hosts follows as they join. --vip replaces the
+file's virtual IP, and any other flag that contradicts the file is an error.
+
 If the command fails or is interrupted, run it again. Repeating it with the same
 flags changes nothing, and flags that contradict the cluster are an error.`,
 		Example: `  # Create a cluster with a virtual IP for the API and a load balancer range
   controld init --vip 192.0.2.10 --load-balancer-addresses 192.0.2.100-192.0.2.120
+
+  # Create the site that a file describes
+  controld init --from site/site.yaml
 
   # Create a cluster with IPv4 and IPv6
   controld init --dual-stack
@@ -108,7 +123,10 @@ flags changes nothing, and flags that contradict the cluster are an error.`,
 }
 
 func (f *initFlags) run(c *cobra.Command, global *flags) error {
-	o, err := f.cluster.options(c, global)
+	if f.cluster.siteFile == "-" && slices.Contains(f.tokenFiles, "-") {
+		return errors.New("--from and --token-file cannot both read standard input: give one of them a file")
+	}
+	o, site, err := f.cluster.options(c, global)
 	if err != nil {
 		return err
 	}
@@ -151,6 +169,16 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	if timesync.Local().InstallChrony(ctx, "controld", o.Out) {
 		result.Changed = true
 	}
+	if site != nil {
+		changed, err := site.apply(c)
+		if err != nil {
+			return fmt.Errorf("the cluster is running, but the site file is not fully applied:\n%w\n"+
+				"Run `controld init` again with the same flags, which also creates the recovery key. `controld token` then prints the join commands", err)
+		}
+		result.Changed = result.Changed || changed
+	}
+	ctx, cancel = context.WithTimeout(c.Context(), enrollTimeout) // The site file has a time limit of its own.
+	defer cancel()
 	// The key comes last, so that no later failure can lose a key that is printed only once.
 	if err := setRecoveryKey(ctx, localRecoveryKeyStore(), keyFile, keepExistingKey, &result); err != nil {
 		if cli.JSON(c) || f.recoveryKeyFile != "" {

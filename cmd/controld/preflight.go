@@ -24,17 +24,18 @@ func preflightCommand(global *flags) *cobra.Command {
 			"that is a peer already, check the host against that peer's settings instead.\n\n" +
 			"The exit code is 1 if a check failed. Warnings do not affect it.",
 		Example: `  controld preflight --vip 192.0.2.10
+  controld preflight --from site.yaml
   controld preflight --token-file peer.token 192.0.2.11 -o json`,
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			o, err := cluster.options(c, global)
+			o, _, err := cluster.options(c, global)
 			if err != nil {
 				return err
 			}
 			var joinLine string
 			if len(args) > 0 || tokenFile != "" {
-				for _, flag := range []string{"vip", "service-cidr", "cluster-cidr", "dual-stack", "node-ports", "load-balancer-addresses", "profile", "tls-min-version", "pod-encryption", "api-name", "ca-cert", "service-account-algorithm"} {
+				for _, flag := range []string{"from", "vip", "service-cidr", "cluster-cidr", "dual-stack", "node-ports", "load-balancer-addresses", "profile", "tls-min-version", "pod-encryption", "api-name", "ca-cert", "service-account-algorithm"} {
 					if c.Flags().Changed(flag) {
 						return fmt.Errorf("--%s applies only to a new cluster: omit it when you check a join", flag)
 					}

@@ -30,8 +30,14 @@ func TestManual_ConfigurationReferenceIsCurrent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		keys := keyTypes(config)
+		if site, _, _ := types.LookupFieldOrMethod(config, false, nil, "SiteConfig"); site != nil { // Package sitefile generates their page.
+			for key := range keyTypes(site.Type()) {
+				delete(keys, key)
+			}
+		}
 		comparePage(t, "config-"+strings.TrimSuffix(file, ".yaml")+".md", func(page string) (string, error) {
-			return fillKeyRows(page, keyTypes(config), packagedDefaults(string(packaged)))
+			return fillKeyRows(page, keys, packagedDefaults(string(packaged)))
 		})
 	}
 }

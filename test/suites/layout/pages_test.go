@@ -101,6 +101,9 @@ var configKeyPattern = regexp.MustCompile(`^[a-z][A-Za-z0-9]+$`)
 func checkConfigKeys(tr tree) []string {
 	var bad []string
 	for _, n := range tr.names(".md") {
+		if n == "docs/reference/config-site.md" { // Its tables are generated from the type of the site file.
+			continue
+		}
 		keys := false
 		for _, line := range strings.Split(tr[n], "\n") {
 			cells := strings.Split(line, "|")

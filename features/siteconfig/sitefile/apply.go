@@ -1,0 +1,164 @@
+package sitefile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// Outcome is the result of applying a file.
+type Outcome struct {
+	Changed bool `json:"changed"`
+	Report
+	// UnreachablePeers apply the settings when they return.
+	UnreachablePeers []string `json:"unreachablePeers,omitempty"`
+}
+
+// Apply stores the settings and waits until the peers run with them, also for a change that an earlier run has stored.
+// It then runs the operations of the sections. These come last, because the daemon refuses some of them while peers
+// restart. Progress goes to out. An error that wraps sections.ErrUnverified means that all steps have run.
+func (p *Plan) Apply(ctx context.Context, out io.Writer) (Outcome, error) {
+	outcome := Outcome{Changed: len(p.Differences) > 0, Report: p.Report}
+	var change siteconfig.Change
+	// The request is sent even without a difference, because it clears the warning about a change that was taken back.
+	err := Retry(ctx, out, func() (err error) {
+		change, err = hostapi.Call(ctx, p.admin, siteconfig.ChangeRoute, p.desired.Settings)
+		return p.desired.locateAnswer(err)
+	})
+	if err != nil {
+		return outcome, err
+	}
+	outcome.Changed = outcome.Changed || len(change.Keys) > 0
+	if outcome.UnreachablePeers, err = awaitPeers(ctx, p.admin, change.Generation, out); err != nil {
+		return outcome, err
+	}
+	for _, name := range outcome.UnreachablePeers {
+		fmt.Fprintf(out, "The peer %s is unreachable. It applies the settings when it returns.\n", name)
+	}
+	var unverified []error
+	for i, step := range p.steps {
+		fmt.Fprintf(out, "[%d/%d] %s: %s\n", i+1, len(p.steps), step.Key, step.Description)
+		err := withKey(step.Key, step.Run(ctx, out))
+		if errors.Is(err, sections.ErrUnverified) {
+			unverified = append(unverified, err)
+		} else if err != nil {
+			return outcome, fmt.Errorf("%w\nThe earlier changes remain, and the later steps have not run. Repeat the command to continue", err)
+		}
+	}
+	return outcome, errors.Join(unverified...)
+}
+
+// awaitPeers returns when every peer has applied a generation of the settings, except those that it returns.
+func awaitPeers(ctx context.Context, admin *peer.Admin, generation int64, out io.Writer) (unreachable []string, _ error) {
+	w := newWaiter(out)
+	for {
+		progress, err := readProgress(ctx, admin)
+		if f := progress.Failure; f != nil && f.Generation > generation {
+			return nil, fmt.Errorf("the change of %s was taken back, because the peer %s did not serve with it: %s\nCorrect the file, and apply it again",
+				strings.Join(f.Keys, ", "), f.Peer, f.Reason)
+		}
+		pending, unreachable := pendingPeers(progress)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			pending = w.state
+		case errors.Is(err, peer.ErrNotRunning):
+			pending = "controld on this host to start"
+		case err != nil:
+			pending = "an answer from controld: " + err.Error()
+		case progress.Generation < generation:
+			pending = "this peer to see the change"
+		case pending == "":
+			return unreachable, nil
+		}
+		if !w.pause(ctx, pending) {
+			return nil, fmt.Errorf("stopped waiting for %s: %w\nThe settings are stored, and the peers continue to apply them. Repeat the command to wait for them, and to apply the rest of the file",
+				cmp.Or(pending, "the peers"), context.Cause(ctx))
+		}
+	}
+}
+
+// pollTimeout keeps a request that a lost leader never answers from using up the time.
+const pollTimeout = 15 * time.Second
+
+func readProgress(ctx context.Context, admin *peer.Admin) (siteconfig.Progress, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	return hostapi.Call(ctx, admin, siteconfig.ProgressRoute, hostapi.None{})
+}
+
+// pendingPeers describes what remains to wait for. A restarting peer is unreachable too, but its change may still fail.
+func pendingPeers(progress siteconfig.Progress) (pending string, unreachable []string) {
+	var parts []string
+	for _, p := range progress.Peers {
+		switch {
+		case p.Applied:
+		case p.Restarting:
+			parts = append(parts, p.Name+" (restarting)")
+		case !p.Reachable:
+			unreachable = append(unreachable, p.Name)
+		case p.Problem != "":
+			parts = append(parts, fmt.Sprintf("%s (%s)", p.Name, p.Problem))
+		default:
+			parts = append(parts, p.Name)
+		}
+	}
+	return strings.Join(parts, ", "), unreachable
+}
+
+// Retry repeats a call while the local peer restarts or the cluster has no leader. When ctx ends, it returns the last error.
+func Retry(ctx context.Context, out io.Writer, call func() error) error {
+	w := newWaiter(out)
+	for {
+		err := call()
+		status, isAnswer := errors.AsType[*hostapi.StatusError](err)
+		isUnavailable := isAnswer && status.Code == http.StatusServiceUnavailable
+		if !isAway(err) && !isUnavailable || !w.pause(ctx, "an answer from controld: "+err.Error()) {
+			return err
+		}
+	}
+}
+
+// isAway reports whether a request got no complete answer.
+func isAway(err error) bool {
+	_, hasNoResponse := errors.AsType[*url.Error](err)
+	return hasNoResponse || errors.Is(err, peer.ErrNotRunning) || errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// waiter paces polls: quickly at first, when a live change takes effect, and then more slowly.
+type waiter struct {
+	out          io.Writer
+	began        time.Time
+	state, shown string
+}
+
+// quietTime is how long a wait may take without a line of progress.
+const quietTime = time.Second
+
+func newWaiter(out io.Writer) *waiter { return &waiter{out: out, began: time.Now()} }
+
+// pause prints a new state, and returns false if ctx ends before the next poll is due.
+func (w *waiter) pause(ctx context.Context, state string) bool {
+	elapsed := time.Since(w.began)
+	w.state = state
+	if elapsed > quietTime && state != w.shown && ctx.Err() == nil {
+		w.shown = state
+		fmt.Fprintln(w.out, "Waiting for", state)
+	}
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(min(10*time.Millisecond+elapsed/10, 500*time.Millisecond)):
+		return true
+	}
+}
