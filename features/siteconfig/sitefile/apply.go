@@ -60,7 +60,7 @@ func (p *Plan) Apply(ctx context.Context, out io.Writer) (Outcome, error) {
 }
 
 // awaitPeers returns when every peer has applied a generation of the settings, except those that it returns.
-func awaitPeers(ctx context.Context, admin *peer.Admin, generation int64, out io.Writer) (unreachable []string, _ error) {
+func awaitPeers(ctx context.Context, admin hostapi.Target, generation int64, out io.Writer) (unreachable []string, _ error) {
 	w := newWaiter(out)
 	for {
 		progress, err := readProgress(ctx, admin)
@@ -91,7 +91,7 @@ func awaitPeers(ctx context.Context, admin *peer.Admin, generation int64, out io
 // pollTimeout keeps a request that a lost leader never answers from using up the time.
 const pollTimeout = 15 * time.Second
 
-func readProgress(ctx context.Context, admin *peer.Admin) (siteconfig.Progress, error) {
+func readProgress(ctx context.Context, admin hostapi.Target) (siteconfig.Progress, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	return hostapi.Call(ctx, admin, siteconfig.ProgressRoute, hostapi.None{})

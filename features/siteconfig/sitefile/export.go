@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
@@ -30,7 +29,7 @@ type Exported struct {
 }
 
 // Export reads the site through a peer.
-func Export(ctx context.Context, admin *peer.Admin) (Exported, error) {
+func Export(ctx context.Context, admin hostapi.Target) (Exported, error) {
 	var site siteconfig.Site
 	var current sections.Sections
 	var files map[string][]byte
@@ -54,7 +53,7 @@ func Export(ctx context.Context, admin *peer.Admin) (Exported, error) {
 	return exported, nil
 }
 
-func readSite(ctx context.Context, admin *peer.Admin) (siteconfig.Site, error) {
+func readSite(ctx context.Context, admin hostapi.Target) (siteconfig.Site, error) {
 	return hostapi.Call(ctx, admin, siteconfig.SettingsRoute, hostapi.None{})
 }
 

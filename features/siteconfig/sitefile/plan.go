@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -57,14 +56,14 @@ func (r Report) Print(w io.Writer) error {
 type Plan struct {
 	Report
 
-	admin   *peer.Admin
+	admin   hostapi.Target
 	desired *Desired
 	steps   []sections.Step
 }
 
 // Compare reads the site through the peer with the state directory stateDir. It changes nothing, and asks no node. adjust,
 // unless it is nil, may replace values of the file's sections.
-func Compare(ctx context.Context, admin *peer.Admin, in Input, stateDir string, adjust func(*sections.Sections)) (*Plan, error) {
+func Compare(ctx context.Context, admin hostapi.Target, in Input, stateDir string, adjust func(*sections.Sections)) (*Plan, error) {
 	site, err := readSite(ctx, admin)
 	if err != nil {
 		return nil, err
