@@ -137,7 +137,7 @@ func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
 	}
 	arguments := map[string]string{
 		"applications remove": "shop", "certificates import": writeCertificate(t), "certificates names remove": "api.example.com",
-		"backup delete": "latest", "backup restore": "latest -n shop --pvc data",
+		"backup delete": "latest", "backup restore": "latest -n shop --pvc data", "config apply": writeSiteFile(t, "backupKeep: 3\n"),
 		"dns host remove": "nas.example.com", "dns stub remove": "corp.example.com", "import": "--kubeconfig kubeconfig",
 		"fencing fence": "a", "member remove": "a", "member replace": "a --with b", "networks add": "ipv6", "networks expand": "10.240.0.0/12",
 		"node power cycle": "a", "node power off": "a", "readdress": "192.0.2.1=192.0.2.2", "supply remove": "shop", "token delete": "abc123",
