@@ -8,11 +8,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -56,7 +58,32 @@ func (p *Plan) Apply(ctx context.Context, out io.Writer) (Outcome, error) {
 			return outcome, fmt.Errorf("%w\nThe earlier changes remain, and the later steps have not run. Repeat the command to continue", err)
 		}
 	}
+	if _, hasNodes := p.desired.Settings[siteconfig.NodesKey]; hasNodes {
+		if err := reportNodes(ctx, p.admin, slices.Contains(change.Keys, siteconfig.NodesKey), out); err != nil {
+			return outcome, errors.New(errors.Join(append(unverified, err)...).Error()) // This is a failure, whatever else is unverified.
+		}
+	}
 	return outcome, errors.Join(unverified...)
+}
+
+// nodePatience is how long the nodes get to accept or refuse new settings. A node that restarts for them takes longer.
+const nodePatience = time.Second
+
+// reportNodes says which nodes have yet to follow their settings, and fails if one has refused them.
+func reportNodes(ctx context.Context, admin hostapi.Target, haveChanged bool, out io.Writer) error {
+	for w := newWaiter(io.Discard); ; {
+		var progress nodesettings.Progress
+		err := Retry(ctx, out, func() (err error) {
+			progress, err = hostapi.Call(ctx, admin, nodesettings.ProgressRoute, hostapi.None{})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("the file is applied, but it is unknown whether the nodes accept their settings: %w", err)
+		}
+		if !haveChanged || len(progress.Pending) == 0 || time.Since(w.began) > nodePatience || !w.pause(ctx, "") {
+			return progress.Conclude(out)
+		}
+	}
 }
 
 // awaitPeers returns when every peer has applied a generation of the settings, except those that it returns.
@@ -107,8 +134,8 @@ func pendingPeers(progress siteconfig.Progress) (pending string, unreachable []s
 			parts = append(parts, p.Name+" (restarting)")
 		case !p.Reachable:
 			unreachable = append(unreachable, p.Name)
-		case p.Problem != "":
-			parts = append(parts, fmt.Sprintf("%s (%s)", p.Name, p.Problem))
+		case p.Problem != "" || p.Waiting != "":
+			parts = append(parts, fmt.Sprintf("%s (%s)", p.Name, cmp.Or(p.Problem, p.Waiting)))
 		default:
 			parts = append(parts, p.Name)
 		}

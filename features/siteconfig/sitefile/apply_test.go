@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
@@ -34,6 +35,7 @@ type fakeSite struct {
 	site              siteconfig.Site
 	refusal           error
 	polls             []poll
+	nodes             nodesettings.Progress
 	requests, answers int
 }
 
@@ -60,6 +62,8 @@ func (s *fakeSite) Send(route hostapi.Spec, r *http.Request) (*http.Response, er
 			}
 			return change, s.refusal
 		})
+	case path == nodesettings.ProgressRoute.Path:
+		return answer(route, r, func(hostapi.None) (nodesettings.Progress, error) { return s.nodes, nil })
 	case path == siteconfig.SettingsRoute.Path:
 		return answer(route, r, func(hostapi.None) (siteconfig.Site, error) { return s.site, nil })
 	}
@@ -169,6 +173,16 @@ func TestApply_SaysWhatItWaitedForWhenInterrupted(t *testing.T) {
 	cancel()
 	if _, err := awaitPeers(ctx, site, generation, io.Discard); err == nil || !strings.Contains(err.Error(), "b (its disk is full)") {
 		t.Errorf("got %v, want the peer and its problem", err)
+	}
+}
+
+func TestApply_FailsIfANodeRefusesTheFilesSettings(t *testing.T) {
+	refusal := nodesettings.NodeRefusal{Node: "a", Refusal: nodesettings.Refusal{Keys: []string{"maxPods"}, Reason: "too many"}}
+	site := &fakeSite{polls: []poll{allApplied}, nodes: nodesettings.Progress{Failed: []nodesettings.NodeRefusal{refusal}}}
+	for text, wantFailure := range map[string]bool{"nodes: {settings: {maxPods: 200}}": true, "backupKeep: 3": false} {
+		if _, err := site.compare(t, text, nil).Apply(t.Context(), io.Discard); (err != nil) != wantFailure || err != nil && !strings.Contains(err.Error(), "too many") {
+			t.Errorf("%s: got %v, want the node's reason: %t", text, err, wantFailure)
+		}
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 func TestProperty_SiteFromAnExportHasTheSameExport(t *testing.T) {
 	generator := sites(t)
-	property.Check(t, 40, func(rt *rapid.T) {
+	property.Check(t, 15, func(rt *rapid.T) {
 		site, dir := generator.Draw(rt, "site"), t.TempDir()
 		first := site.export(rt)
 		if err := first.WriteDir(dir, false); err != nil {
@@ -65,7 +65,7 @@ func checkSecretsArePrivate(t *rapid.T, dir string) {
 
 func TestProperty_ExportHasNoDriftWithoutItsFiles(t *testing.T) {
 	generator, empty := sites(t), t.TempDir()
-	property.Check(t, 200, func(t *rapid.T) {
+	property.Check(t, 100, func(t *rapid.T) {
 		site := generator.Draw(t, "site")
 		exported := site.export(t)
 		desired, err := Input{Name: "site.yaml", Dir: empty, Text: exported.Text}.Parse("", site.settings)

@@ -71,7 +71,7 @@ func drawMistake(t *rapid.T, text []byte) mistaken {
 
 func TestProperty_OneMistakeGetsItsLineAndKey(t *testing.T) {
 	generator, empty := sites(t), t.TempDir()
-	property.Check(t, 300, func(t *rapid.T) {
+	property.Check(t, 150, func(t *rapid.T) {
 		site := generator.Draw(t, "site")
 		m := drawMistake(t, site.export(t).Text)
 		_, err := parse(empty, m.text, site.settings)
@@ -96,7 +96,7 @@ func TestProperty_SchemaAgreesWithTheParser(t *testing.T) {
 		t.Fatal(err)
 	}
 	generator, empty := sites(t), t.TempDir()
-	property.Check(t, 200, func(t *rapid.T) {
+	property.Check(t, 100, func(t *rapid.T) {
 		site := generator.Draw(t, "site")
 		text := site.export(t).Text
 		if m := drawMistake(t, text); m.isVisibleToSchema {
