@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -20,9 +21,12 @@ import (
 // ExportName is the name of the site file in an exported directory.
 const ExportName = "site.yaml"
 
-// isSecret treats every file as a secret unless it is known not to be one. A bundle of certificates can have a key too.
+// inlineKey matches a key in a bundle of certificates, or in the TLS configuration of a scheduler's extender.
+var inlineKey = regexp.MustCompile(`PRIVATE KEY|(?i:keydata)`)
+
+// isSecret treats every file as a secret unless it is known not to be one.
 func isSecret(name string, content []byte) bool {
-	return name != ExportName && !strings.HasPrefix(name, siteconfig.FilesDir+"/") || bytes.Contains(content, []byte("PRIVATE KEY"))
+	return name != ExportName && (!strings.HasPrefix(name, siteconfig.FilesDir+"/") || inlineKey.Match(content))
 }
 
 // WriteDir writes the site file and the files that it names into dir. It writes nothing if a link or another kind of file
@@ -60,11 +64,16 @@ func (e Exported) WriteDir(dir string, overwrite bool) error {
 // entries returns all files and directories of the export.
 func (e Exported) entries() (map[string][]byte, error) {
 	entries := map[string][]byte{ExportName: e.Text}
-	for name, content := range e.Files {
+	for _, name := range slices.Sorted(maps.Keys(e.Files)) {
+		content := e.Files[name]
 		if !filepath.IsLocal(name) {
 			return nil, fmt.Errorf("the site has a file with the invalid name %q", name)
 		}
 		entries[name] = content
+		if inside, isPlain := strings.CutPrefix(name, siteconfig.FilesDir+"/"); isPlain && isSecret(name, content) {
+			const ignored = siteconfig.FilesDir + "/.gitignore"
+			entries[ignored] = fmt.Appendf(entries[ignored], "/%s\n", inside)
+		}
 		for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
 			entries[parent+"/"] = nil
 		}

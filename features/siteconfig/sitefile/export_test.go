@@ -86,6 +86,20 @@ func TestExport_FailsWhileThePeersDisagree(t *testing.T) {
 	}
 }
 
+func TestWriteDir_ProtectsAKeyInAnOrdinaryFile(t *testing.T) {
+	dir := t.TempDir()
+	if err := (Exported{Files: map[string][]byte{"files/scheduler.yaml": []byte("keyData: " + secret), "files/ca": nil}}).WriteDir(dir, false); err != nil {
+		t.Fatal(err)
+	}
+	info, err := os.Stat(filepath.Join(dir, "files/scheduler.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if ignored, err := os.ReadFile(filepath.Join(dir, "files/.gitignore")); string(ignored) != "/scheduler.yaml\n" || info.Mode() != 0o600 {
+		t.Errorf("got %v, the .gitignore %q and %v, want a private file that git ignores", info.Mode(), ignored, err)
+	}
+}
+
 func TestWriteDir_KeepsWhatIsInTheWay(t *testing.T) {
 	exported := Exported{Text: []byte("format: 1\n"), Files: map[string][]byte{"secrets/key": []byte(secret), "files/m/": nil, "files/m/a.yaml": []byte("a")}}
 	for name, c := range map[string]struct {
