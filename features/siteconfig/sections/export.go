@@ -13,7 +13,7 @@ import (
 )
 
 // KeyringFile is the value of storage.externalCeph.keyring in an export.
-const KeyringFile = "ceph.keyring"
+const KeyringFile = "secrets/ceph.keyring"
 
 // Export returns the site's sections, and the contents of the secret files that they name, by relative path. It omits the
 // work that waits for hosts, because the site does not have its result.

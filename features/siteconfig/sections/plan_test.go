@@ -137,7 +137,10 @@ func TestExportAndPlan_FailWithoutAnAnswer(t *testing.T) {
 
 func TestExternalCeph_KeepsItsKeyInAFile(t *testing.T) {
 	site, dir := sectionstest.New(), t.TempDir()
-	want := parse(t, "storage: {externalCeph: {monitors: ['192.0.2.1:3300'], keyring: ceph.keyring, pool: kube}}")
+	want := parse(t, "storage: {externalCeph: {monitors: ['192.0.2.1:3300'], keyring: secrets/ceph.keyring, pool: kube}}")
+	if err := os.Mkdir(filepath.Join(dir, "secrets"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	for _, key := range []string{"c2VjcmV0", "b3RoZXIh"} {
 		keyring := "[client.tripod]\n\tkey = " + key + "\n"
 		if err := os.WriteFile(filepath.Join(dir, sections.KeyringFile), []byte(keyring), 0o600); err != nil {
@@ -152,6 +155,9 @@ func TestExternalCeph_KeepsItsKeyInAFile(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got.Storage, want.Storage) || string(files[sections.KeyringFile]) != keyring {
 			t.Errorf("got %+v, %q and %v, want the file's connection and keyring", got.Storage.ExternalCeph, files, err)
 		}
+	}
+	if plan, err := apply(t.Context(), site, want, t.TempDir()); err != nil || plan.Drift() || len(plan.Notes) != 1 {
+		t.Errorf("got %+v and %v without the exported keyring, want only a note", plan, err)
 	}
 }
 

@@ -3,8 +3,10 @@ package sections
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"net/netip"
 	"path"
@@ -107,9 +109,14 @@ func (p *planner) planConnection(want *ExternalCeph, dir string) {
 	}
 	var err error
 	switch request.User, request.Key, err = cephapi.ReadKeyring(keyring); {
+	case errors.Is(err, fs.ErrNotExist) && want.Keyring == KeyringFile && have.Key != "":
+		request.User, request.Key = have.User, have.Key
+		p.notef(key+".keyring", "%s is not in %s, so the site keeps its key", KeyringFile, dir)
 	case err != nil:
 		p.refusals.add(key+".keyring", err)
 		return
+	}
+	switch {
 	case p.have.ceph.Connection == nil && p.have.ceph.FSID != "" || len(p.have.ceph.Enabling) > 0:
 		p.refusals.addf(key, "the site has a Ceph cluster that Tripod has set up: describe it with the key ceph, or run `controld storage disconnect` first")
 		return

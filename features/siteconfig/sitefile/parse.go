@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
@@ -123,7 +124,7 @@ func (in Input) ParseForNewSite(stateDir string) (*Desired, error) {
 	if !filepath.IsAbs(keyring) {
 		keyring = filepath.Join(in.Dir, keyring)
 	}
-	if _, err := inputlimit.File.ReadFile(keyring); err != nil {
+	if _, _, err := cephapi.ReadKeyring(keyring); err != nil {
 		return nil, d.Locate(fmt.Errorf("storage.externalCeph.keyring: %w", err))
 	}
 	return d, nil

@@ -10,7 +10,6 @@ var descriptions = map[string]string{
 	"nodesettings.Proxy.MasqueradeAll":                       "Applies source NAT to all Service traffic.",
 	"nodesettings.Proxy.MasqueradeBit":                       "The bit of the packet mark that asks for masquerading, from 0 to 31.",
 	"nodesettings.Proxy.Mode":                                "`mode` is nftables, iptables or ipvs.",
-	"nodesettings.Proxy.NodePortAddresses":                   "The ranges of a node's addresses that serve NodePorts, and an empty list means all.",
 	"nodesettings.Proxy.Scheduler":                           "The scheduler of the mode ipvs, such as rr or lc.",
 	"nodesettings.Settings.AllowedUnsafeSysctls":             "The unsafe sysctls that pods may set, as names or as prefixes that end in *.",
 	"nodesettings.Settings.ContainerLogMaxFiles":             "The number of log files per container, including the current one.",
