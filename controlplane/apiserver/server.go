@@ -123,6 +123,7 @@ func (s *Server) build() error {
 		return err
 	}
 	rejectRevokedAdmins(front, config.KubeAPIs.ControlPlane.Generic, s.settings.Store)
+	front.Authentication.Authenticator = rejectRevokedNodes(front.Authentication.Authenticator, s.settings.Store)
 	usage := newMetricsAPI(config)
 	if err := s.limitRequests(config); err != nil { // This precedes every filter that reads a body.
 		return err
