@@ -10,22 +10,23 @@ type Kind string
 
 // The kinds of operations.
 const (
-	Upgrade       Kind = "upgrade"
-	MinorUpgrade  Kind = "minor-upgrade"
-	Hardening     Kind = "hardening"
-	NetworkChange Kind = "network-change"
-	Readdress     Kind = "readdress"
-	PeerPower     Kind = "peer-power"
-	EnableFencing Kind = "enable-fencing"
-	ScaleDown     Kind = "scale-down"
-	KeyRotation   Kind = "key-rotation"
-	CARotation    Kind = "ca-rotation"
-	Backup        Kind = "backup"
-	BackupVerify  Kind = "backup-verify"
-	VolumeRestore Kind = "volume-restore"
-	Poweroff      Kind = "poweroff"
-	StorageChange Kind = "storage-change"
-	Reconfigure   Kind = "reconfigure"
+	Upgrade         Kind = "upgrade"
+	MinorUpgrade    Kind = "minor-upgrade"
+	Hardening       Kind = "hardening"
+	NetworkChange   Kind = "network-change"
+	Readdress       Kind = "readdress"
+	PeerPower       Kind = "peer-power"
+	EnableFencing   Kind = "enable-fencing"
+	ScaleDown       Kind = "scale-down"
+	KeyRotation     Kind = "key-rotation"
+	CARotation      Kind = "ca-rotation"
+	Backup          Kind = "backup"
+	BackupVerify    Kind = "backup-verify"
+	VolumeRestore   Kind = "volume-restore"
+	Poweroff        Kind = "poweroff"
+	StorageChange   Kind = "storage-change"
+	Reconfigure     Kind = "reconfigure"
+	HostReplacement Kind = "host-replacement"
 )
 
 // Rule says how one kind of operation depends on the others. Each feature decides what a second request of its own kind means.
@@ -88,6 +89,11 @@ var Table = []Rule{
 	{
 		Kind: StorageChange, Title: "a change of Ceph's hosts or disks", Details: "controld status",
 		RefusedDuring: []Kind{Readdress, PeerPower, Poweroff}, RefusedUntilDone: []Kind{Upgrade},
+	},
+	{
+		// During these, a host that is not lost can be silent.
+		Kind: HostReplacement, Title: "the replacement of a lost host", Details: "controld status",
+		RefusedDuring: []Kind{Upgrade, Readdress, PeerPower, Poweroff},
 	},
 	{Kind: Poweroff, Title: "a power-off of the site", Details: "controld status", WithoutQuorum: true},
 }

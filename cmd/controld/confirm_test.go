@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
 	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
+	"github.com/tripod-cluster/tripod/features/replacement"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 )
@@ -62,7 +63,7 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		dryRun = json.NewDecoder(r.Body).Decode(&request) == nil && request.DryRun
 	}
 	dryRun = dryRun || path == shopClaimsPath && r.URL.Query().Has("dryRun")
-	changes := r.Method != http.MethodGet && !dryRun
+	changes := r.Method != http.MethodGet && !dryRun && path != replacement.PlanRoute.Path
 	d.changed.CompareAndSwap(false, changes)
 	switch {
 	case d.handler != nil:
@@ -81,6 +82,8 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(securityapi.AllCertificates{Authorities: []securityapi.Authority{{Generation: 2}}})
 	case path == "/v1/dns" && d.dnsSettings != "":
 		fmt.Fprint(w, d.dnsSettings)
+	case path == replacement.PlanRoute.Path:
+		fmt.Fprint(w, `{"name": "a", "changes": true}`)
 	case path == sitebackup.FindSetRoute.Path:
 		fmt.Fprint(w, `{"state": "complete", "volumes": [{"namespace": "shop", "name": "data", "outcome": "saved"}]}`)
 	case path == shopClaimsPath+"/data":
@@ -140,10 +143,10 @@ func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
 		"backup delete": "latest", "backup restore": "latest -n shop --pvc data", "config apply": writeSiteFile(t, "backupKeep: 3\n"),
 		"dns host remove": "nas.example.com", "dns stub remove": "corp.example.com", "import": "--kubeconfig kubeconfig",
 		"fencing fence": "a", "member remove": "a", "member replace": "a --with b", "networks add": "ipv6", "networks expand": "10.240.0.0/12",
-		"node power cycle": "a", "node power off": "a", "readdress": "192.0.2.1=192.0.2.2", "supply remove": "shop", "token delete": "abc123",
+		"node power cycle": "a", "node power off": "a", "node replace": "a", "readdress": "192.0.2.1=192.0.2.2", "supply remove": "shop", "token delete": "abc123",
 		"storage connect": "192.0.2.1 --pool rbd --keyring " + keyring, "storage disk add": "a /dev/sdb", "storage disk remove": "1", "storage enable": "a b c",
 	}
-	refuseInScripts := []string{"backup delete", "backup restore", "certificates retire", "fencing fence", "import", "import start", "poweroff"}
+	refuseInScripts := []string{"backup delete", "backup restore", "certificates retire", "fencing fence", "import", "import start", "node replace", "poweroff"}
 	// These commands use systemd or fixed paths, so a unit test must not run them.
 	actOnHost := []string{"follow", "join", "recover", "reset", "snapshot restore", "supply keys remove", "supply keys replace"}
 	for _, c := range helptest.CommandsOfClass(root(), cli.ClassDisruptive) {

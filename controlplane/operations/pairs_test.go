@@ -65,6 +65,10 @@ var starters = map[operation.Kind]starter{
 	operation.VolumeRestore: func(ctx context.Context, p *testPeer) error {
 		return p.registry.Check(ctx, operation.VolumeRestore)
 	},
+	// A replacement needs a lost host.
+	operation.HostReplacement: func(ctx context.Context, p *testPeer) error {
+		return p.registry.Check(ctx, operation.HostReplacement)
+	},
 	// The preflight check needs Ceph, so this begins with the admission.
 	operation.StorageChange: func(ctx context.Context, p *testPeer) error {
 		_, err := p.storage.Begin(ctx, cephpeer.Change{Request: cephpeer.ChangeRequest{RemoveDisk: &cephapi.RemoveDiskRequest{ID: 1}}})

@@ -10,6 +10,7 @@ import (
 // osdEntry is an OSD in the OSD map.
 type osdEntry struct {
 	OSD, Up int
+	UUID    string
 	Public  addressList `json:"public_addrs"`
 	Cluster addressList `json:"cluster_addrs"`
 }

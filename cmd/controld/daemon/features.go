@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
 	readdresspeer "github.com/tripod-cluster/tripod/features/readdress/peer"
+	replacementpeer "github.com/tripod-cluster/tripod/features/replacement/peer"
 	restorepeer "github.com/tripod-cluster/tripod/features/restore/peer"
 	"github.com/tripod-cluster/tripod/features/security/peer/adminaccess"
 	"github.com/tripod-cluster/tripod/features/security/peer/cis"
@@ -73,6 +74,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.leader.VolumeRestorer, p.leader.Ceph = restores, storage.Provisioner
 	holds := coordinator.NewHolds(local)
 	p.leader.KeptForBackup = holds.Keeps
+	membership := newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord)
+	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, RemovePeer: membership.Remove}
 	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
 	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
 
@@ -108,7 +111,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		autoscaler.Feature(p.api),
 		p.leader.Feature(local),
 		p.vip.Feature(local),
-		newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord).Feature(p.tokens),
+		membership.Feature(p.tokens),
+		replacements.Feature(),
 		splitbrain.Feature(local),
 		addresspool.Feature(p.api),
 		sitednspeer.Feature(local),

@@ -41,6 +41,7 @@ const peerTokensPrefix = "/tripod/peer-tokens/"
 var keyRules = []keyRule{
 	{admincredential.Prefix, preferCurrent, "revocations of admin kubeconfigs"},
 	{"/tripod/revoked-signing-keys/", preferCurrent, "revocations of signing keys"},
+	{"/tripod/revoked-nodes/", preferCurrent, "revocations of replaced nodes"},
 	{"/registry/secrets/kube-system/bootstrap-token-", onlyCurrent, "join tokens"},
 	{peerTokensPrefix, onlyCurrent, "join tokens"},
 	{"/tripod/preshared-tokens/", preferCurrent, "join tokens"},
@@ -69,6 +70,7 @@ var keyRules = []keyRule{
 	// These take effect only for the cluster ID that they name, which a restore changes.
 	{"/tripod/backup/holds/", fromSnapshot, ""},
 	{"/tripod/fencing/leases/", fromSnapshot, ""},
+	{"/tripod/host-replacements/", fromSnapshot, ""},
 	{"/tripod/operations/", fromSnapshot, ""},
 	{"/tripod/poweroff/", fromSnapshot, ""},
 	{"/tripod/replaced", fromSnapshot, ""},

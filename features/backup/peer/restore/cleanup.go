@@ -30,7 +30,7 @@ func (m *Manager) lead(ctx context.Context, ready func()) error {
 	if err := m.records.ReadIndex(ctx); err != nil {
 		return err
 	}
-	all, err := m.list()
+	all, err := m.List()
 	expires := map[sitebackup.Claim]time.Time{}
 	for _, r := range all {
 		if r.Phase == sitebackup.PhaseWaiting {
@@ -48,7 +48,7 @@ func (m *Manager) lead(ctx context.Context, ready func()) error {
 	ready()
 	// The interval grows with the number of records, which bounds the rate of API requests.
 	for delay.Sleep(ctx, cleanupInterval+time.Duration(len(all))*20*time.Millisecond) {
-		all, err = m.list()
+		all, err = m.List()
 		for _, r := range all {
 			err = errors.Join(err, m.checkRecord(ctx, r.Claim))
 		}

@@ -63,7 +63,7 @@ func (m *Manager) Feature() feature.Feature {
 	return feature.Feature{
 		LeaderTasks: []feature.LeaderTask{{Name: "volume restores", Run: m.lead}},
 		Routes: []hostapi.Handler{
-			hostapi.Handle(sitebackup.RestoreRoute, feature.OnLeader(m.peer, sitebackup.RestoreRoute, requestTimeout, m.start)),
+			hostapi.Handle(sitebackup.RestoreRoute, feature.OnLeader(m.peer, sitebackup.RestoreRoute, requestTimeout, m.Start)),
 			hostapi.Handle(sitebackup.CancelRestoresRoute, feature.OnLeader(m.peer, sitebackup.CancelRestoresRoute, time.Minute, hostapi.NoRequest(m.cancel))),
 			hostapi.Handle(sitebackup.FindSetRoute, m.findSet),
 			hostapi.HandleRaw(sitebackup.SnapshotRoute, m.serveSnapshot),
@@ -75,8 +75,8 @@ func (m *Manager) Feature() feature.Feature {
 
 func recordKey(claim sitebackup.Claim) string { return sitebackup.RestoresPrefix + claim.Key() }
 
-// list returns the records in the order of their PVCs' names.
-func (m *Manager) list() ([]sitebackup.Restore, error) {
+// List returns the records in the order of their PVCs' names.
+func (m *Manager) List() ([]sitebackup.Restore, error) {
 	byKey, err := records.List[sitebackup.Restore](m.records, sitebackup.RestoresPrefix)
 	var all []sitebackup.Restore
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
@@ -106,7 +106,7 @@ func (m *Manager) update(ctx context.Context, r sitebackup.Restore, edit func(*s
 }
 
 func (m *Manager) unfinished(context.Context) ([]operation.Status, error) {
-	all, err := m.list()
+	all, err := m.List()
 	if len(all) == 0 {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (m *Manager) unfinished(context.Context) ([]operation.Status, error) {
 }
 
 func (m *Manager) warnings() []health.Warning {
-	all, err := m.list()
+	all, err := m.List()
 	if err != nil {
 		return health.FromMessages(health.VolumeRestoreFailing, "", err.Error())
 	}

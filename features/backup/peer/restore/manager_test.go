@@ -106,7 +106,7 @@ func (f *fixture) newTerm() {
 }
 
 func (f *fixture) request(set string, to sitebackup.Claim) ([]sitebackup.Restore, error) {
-	return f.start(f.t.Context(), sitebackup.RestoreRequest{Set: set, Targets: []sitebackup.RestoreTarget{{From: dataClaim, To: to}}})
+	return f.Start(f.t.Context(), sitebackup.RestoreRequest{Set: set, Targets: []sitebackup.RestoreTarget{{From: dataClaim, To: to}}})
 }
 
 func advance(d time.Duration) {
@@ -228,7 +228,7 @@ func TestStart_SizeReplacesThatOfARunningRestore(t *testing.T) {
 	withRestore(t, func(t *testing.T, f *fixture) {
 		request := func(size int64) error {
 			target := sitebackup.RestoreTarget{From: dataClaim, To: dataClaim, SizeBytes: size}
-			_, err := f.start(t.Context(), sitebackup.RestoreRequest{Set: "one", Targets: []sitebackup.RestoreTarget{target}})
+			_, err := f.Start(t.Context(), sitebackup.RestoreRequest{Set: "one", Targets: []sitebackup.RestoreTarget{target}})
 			return err
 		}
 		f.poll("v", false, sitebackup.PhaseRunning)
@@ -278,11 +278,11 @@ func TestCleanup_DeletesRecordsWithoutAPVC(t *testing.T) {
 		f.poll("v", false, sitebackup.PhaseRunning)
 		f.must(f.api.CoreV1().PersistentVolumeClaims("shop").Delete(t.Context(), "data", metav1.DeleteOptions{}))
 		advance(2 * cleanupInterval)
-		if all, _ := f.list(); len(all) != 1 || all[0].Name != "not-created" || f.endJob(nil) {
+		if all, _ := f.List(); len(all) != 1 || all[0].Name != "not-created" || f.endJob(nil) {
 			t.Fatalf("got %v, want no job, and only the record whose PVC may still be created", all)
 		}
 		advance(creationTimeout)
-		if all, _ := f.list(); len(all) != 0 {
+		if all, _ := f.List(); len(all) != 0 {
 			t.Errorf("got %v, want no record", all)
 		}
 	})
@@ -341,7 +341,7 @@ func TestStart_SectorSizeReachesTheJobOfAPendingPVC(t *testing.T) {
 	withRestore(t, func(t *testing.T, f *fixture) {
 		request := func(sectorBytes int) error {
 			target := sitebackup.RestoreTarget{From: dataClaim, To: dataClaim, SectorBytes: sectorBytes}
-			_, err := f.start(t.Context(), sitebackup.RestoreRequest{Set: "one", Targets: []sitebackup.RestoreTarget{target}})
+			_, err := f.Start(t.Context(), sitebackup.RestoreRequest{Set: "one", Targets: []sitebackup.RestoreTarget{target}})
 			return err
 		}
 		if err := request(4096); err == nil || !strings.Contains(err.Error(), "not a raw block volume") {

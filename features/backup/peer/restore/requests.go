@@ -18,8 +18,8 @@ import (
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 )
 
-// start stores a record for each target. It checks all targets before it stores the first.
-func (m *Manager) start(ctx context.Context, request sitebackup.RestoreRequest) (started []sitebackup.Restore, err error) {
+// Start stores a record for each target, on the leader. It checks all targets before it stores the first.
+func (m *Manager) Start(ctx context.Context, request sitebackup.RestoreRequest) (started []sitebackup.Restore, err error) {
 	if m.peer.Identity.Alone {
 		return nil, peer.ErrDrill
 	}
@@ -100,7 +100,7 @@ func (m *Manager) recordFor(ctx context.Context, set sitebackup.Set, target site
 func (m *Manager) cancel(ctx context.Context) ([]sitebackup.Claim, error) {
 	m.commands.Lock()
 	defer m.commands.Unlock()
-	all, err := m.list()
+	all, err := m.List()
 	cancelled := []sitebackup.Claim{}
 	for _, r := range all {
 		if isStopped(r) || r.Phase == sitebackup.PhaseSucceeded {
