@@ -61,7 +61,7 @@ func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error 
 		default:
 			want = forms.Scalars[t]
 		}
-	case reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]()):
+	case isCustomScalar(t):
 		if err := json.Unmarshal(text(), reflect.New(t).Interface()); err != nil {
 			return []error{fmt.Errorf("%s: %w", key, err)}
 		}
@@ -141,6 +141,12 @@ func (forms Descriptions) typeErrors(key string, v any, t reflect.Type) []error 
 		key = "the file"
 	}
 	return []error{fmt.Errorf("%s: %s should be %s", key, text(), want)}
+}
+
+// isCustomScalar leaves out a list or section that decodes itself, because the errors of its parts are clearer.
+func isCustomScalar(t reflect.Type) bool {
+	hasParts := t.Kind() == reflect.Slice || t.Kind() == reflect.Map || t.Kind() == reflect.Struct
+	return !hasParts && reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]())
 }
 
 // Fields returns the fields of a struct by their keys, with those of embedded structs.

@@ -36,7 +36,6 @@ var (
 		"/etc/ceph/ceph.conf": "Ceph's",
 		"bcrypt.py":           "an empty Python module for the manager of Ceph",
 		"boot_id":             "the kernel's",
-		"ceph.keyring":        "Ceph's, in the operator's export of the site file",
 		"config.json":         "the operator's registry credentials",
 		"pulled.json":         "a temporary file",
 		"time-sync.disabled":  "the operator's setting",
@@ -50,6 +49,8 @@ var (
 		"/var/lib/calico/mtu": "Calico's",
 		".vol_data.json":      "a temporary file",
 		"seccomp":             "the operator's profiles",
+
+		"secrets/ceph.keyring": "Ceph's, in the operator's export of the site file",
 	}
 )
 
