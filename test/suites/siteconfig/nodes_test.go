@@ -18,6 +18,8 @@ const nodeSettingsFile = `nodes:
     settings: {maxPods: 90}
   - labels: {trouble: memory}
     settings: {systemReserved: {memory: 100Gi}}
+  - labels: {trouble: cpu}
+    settings: {systemReserved: {cpu: 1950m}}
   - labels: {trouble: crash}
     settings: {maxPods: 77}
 `
@@ -30,7 +32,7 @@ systemctl daemon-reload`
 
 func TestNodeSettings_TakeEffectAndAreTakenBack(t *testing.T) {
 	bed := testbed.New(t, testbed.Spec{Name: "siteconfig-nodes", Peers: 1, Workers: 1, Spare: 1, Images: []string{"web"}})
-	first, worker, joining := bed.Host(0), bed.Host(1), bed.Host(2)
+	first, worker, joining := bed.Host(1), bed.Host(2), bed.Host(3)
 	maxPods := func(h testbed.Host) string {
 		return "kubectl get node " + h.Name() + " -o jsonpath={.status.capacity.pods}"
 	}
@@ -40,7 +42,7 @@ func TestNodeSettings_TakeEffectAndAreTakenBack(t *testing.T) {
 		proxyMode  = "noded status -o json | grep -i proxyMode"
 		containers = "kubectl get pod web -o 'jsonpath={.status.containerStatuses[*].containerID} {.status.containerStatuses[*].ready}'"
 	)
-	bed.Apply(t, "default", fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {nodeName: %s, containers: [{name: web, image: "tripod.local/web:1"}]}}`, worker))
+	bed.Apply(t, "default", fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {nodeName: %s, containers: [{name: web, image: "tripod.local/web:1", resources: {requests: {cpu: 100m}}}]}}`, worker))
 	before := first.Await(t, containers, "true")
 
 	t.Log("a site value and an override by label take effect")
@@ -58,6 +60,8 @@ func TestNodeSettings_TakeEffectAndAreTakenBack(t *testing.T) {
 	bed.Kubectl(t, "label", "node", worker.Name(), "trouble=memory")
 	first.Await(t, status, "node "+worker.Name()+" does not use the site's systemReserved", "100Gi")
 	first.ExpectFailure(t, applyFile, worker.Name(), "systemReserved")
+	bed.Kubectl(t, "label", "--overwrite", "node", worker.Name(), "trouble=cpu")
+	first.Await(t, status, "node "+worker.Name()+" does not use the site's systemReserved", "resource cpu")
 	worker.Run(t, crashOnTrial)
 	bed.Kubectl(t, "label", "--overwrite", "node", worker.Name(), "trouble=crash")
 	first.Await(t, status, "node "+worker.Name()+" does not use the site's maxPods", "did not start")
