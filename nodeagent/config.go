@@ -182,8 +182,3 @@ func (a *Agent) HeartbeatProblem() error { return a.node.HeartbeatProblem() }
 
 // CapacityChange names the resources of the host that have changed since the start. It returns "" if there are none.
 func (a *Agent) CapacityChange() string { return a.node.CapacityChange() }
-
-// CheckHeadroom returns an error if these reservations and thresholds would make the node evict pods at once.
-func (a *Agent) CheckHeadroom(reserved v1.ResourceList, hard, soft node.Thresholds) error {
-	return a.node.CheckHeadroom(reserved, hard, soft)
-}

@@ -139,7 +139,7 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 		APIAddress: cfg.APIAddress(), HealthAddress: cfg.HealthAddress(), ReadyTimeout: f.wait, Out: progress,
 		OnChange: func() { result.Changed = true },
 	}
-	if !joined || f.force { // A node that only renews its certificate follows the site already.
+	if !joined { // A node follows the site already, and checks each value against its pods.
 		o.SaveSettings = func(ctx context.Context, api kubernetes.Interface) error {
 			return siteconfignode.SaveForJoin(ctx, api, result.Node, cfg)
 		}

@@ -16,19 +16,24 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/nodefeed"
 	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
 
-const reportTimeout = 30 * time.Second
+const reportTimeout, checkTimeout = 30 * time.Second, 30 * time.Second
 
 // Daemon is what the feature needs of a running noded.
 type Daemon struct {
 	Node *feature.Node
 	// Check includes the one that Start was given.
 	Check Check
+	// CanCheck reports whether noded has learned enough about its pods and disks for Check.
+	CanCheck func() bool
 	// Reload applies those keys of Manager.LoadConfig that need no restart.
 	Reload func(context.Context) error
+	// FailingServices returns why the node has no rules for some Services, by their names.
+	FailingServices func() map[string]error
 	// Serving returns why noded does not do its work. It must not depend on the peers.
 	Serving func() error
 	// Object returns this node's Node with all annotations.
@@ -133,6 +138,9 @@ func (f follower) apply(ctx context.Context, wanted nodesettings.Resolved) (refu
 		s.Good = target
 		return refusals, f.commit(s)
 	}
+	if err := f.awaitCanCheck(ctx); err != nil {
+		return refusals, err
+	}
 	file, err := f.loadFile()
 	if err != nil {
 		return refusals, err
@@ -162,6 +170,19 @@ func (f follower) apply(ctx context.Context, wanted nodesettings.Resolved) (refu
 	return refusals, f.restart(s, trial{Resolved: target, Wanted: wanted.Values}, restartKeys)
 }
 
+// awaitCanCheck keeps a noded that has just started from accepting what the previous process has refused.
+func (f follower) awaitCanCheck(ctx context.Context) error {
+	for began := time.Now(); !f.CanCheck(); {
+		if time.Since(began) >= checkTimeout {
+			return errors.New("noded cannot check the value until it has the list of its pods and containerd answers")
+		}
+		if !delay.Sleep(ctx, trialPollInterval) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 // propose returns s with a saved trial, which LoadConfig then uses.
 func (f follower) propose(s state, t trial) (state, error) {
 	s.Trial = &t
@@ -178,14 +199,24 @@ func (f follower) reload(ctx context.Context, s state, t trial) error {
 	if err != nil {
 		return err
 	}
-	switch err := f.Reload(ctx); {
-	case err == nil:
-		return f.commit(s.confirmed())
-	case ctx.Err() != nil: // The next start decides the trial.
-		return ctx.Err()
-	default:
+	before := f.FailingServices()
+	if err := f.Reload(ctx); err != nil {
+		if ctx.Err() != nil { // The next start decides the trial.
+			return ctx.Err()
+		}
 		return f.commit(s.takenBack(err.Error()))
 	}
+	// A reload succeeds even if the kernel refuses each single Service, as it does without the module of an IPVS scheduler.
+	after := f.FailingServices()
+	broken := without(slices.Sorted(maps.Keys(after)), slices.Collect(maps.Keys(before)))
+	if len(broken) == 0 {
+		return f.commit(s.confirmed())
+	}
+	unsaved := f.commit(s.takenBack(fmt.Sprintf("the Service %s had no rules with the new value: %v", broken[0], after[broken[0]])))
+	if err := f.Reload(ctx); err != nil && ctx.Err() == nil {
+		return f.Node.RequestRestart("a reload has not restored the previous Service rules", "err", err)
+	}
+	return unsaved
 }
 
 // restart returns feature.ErrRestart if the next start will run the trial.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,7 +24,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
 
-// The simulated host cannot run with these values of maxPods, each in another way. It also cannot switch to ipvs.
+// The simulated host cannot run with these values of maxPods, each in another way. It also cannot switch to ipvs,
+// and programs no Service with the scheduler mh.
 const (
 	podsRefused = 901 + iota
 	podsExit
@@ -40,6 +42,8 @@ type host struct {
 	running config.Config
 	process follower
 	starts  int
+	// knowsPodsAt is when noded has learned of its pods. The host has too many for a maxPods of 1.
+	knowsPodsAt time.Time
 }
 
 func newHost(t rapid.TB, dir, file string) *host {
@@ -85,12 +89,32 @@ func (h *host) start() {
 	h.running = c
 	n := &feature.Node{Name: "n", Log: log, Kube: h.api, Config: func() config.Config { return h.running },
 		CheckNextStart: func() error { _, err := m.LoadConfig(); return err }}
-	h.process = follower{m, Daemon{Node: n, Check: checkHost, Object: h.object, Reload: h.reload, Serving: func() error {
-		if h.running.MaxPods == podsHang {
-			return errors.New("the loop is stuck")
-		}
-		return nil
-	}}}
+	h.process = follower{m, Daemon{Node: n, Check: h.check, CanCheck: h.knowsPods, Object: h.object, Reload: h.reload,
+		FailingServices: h.failingServices, Serving: h.serving}}
+}
+
+func (h *host) serving() error {
+	if h.running.MaxPods == podsHang {
+		return errors.New("the loop is stuck")
+	}
+	return nil
+}
+
+func (h *host) knowsPods() bool { return !time.Now().Before(h.knowsPodsAt) }
+
+func (h *host) check(c config.Config) error {
+	if h.knowsPods() && c.MaxPods == 1 {
+		return errors.New("the pods do not fit")
+	}
+	return checkHost(c)
+}
+
+func (h *host) failingServices() map[string]error {
+	failing := map[string]error{"default/broken": errors.New("it fails in every mode")}
+	if h.running.Proxy.Scheduler == "mh" {
+		failing["default/web"] = errors.New("load ip_vs_mh")
+	}
+	return failing
 }
 
 func (h *host) reload(context.Context) error {
@@ -160,6 +184,7 @@ func TestProperty_ANodeSettlesAndReportsTheTruth(t *testing.T) {
 		{"maxPods", []string{"", "50", "60", "901", "902", "903", "904"}},
 		{"seccompDefault", []string{"", "true", "false"}},
 		{"proxy.mode", []string{"", `"iptables"`, `"ipvs"`}},
+		{"proxy.scheduler", []string{"", `"lc"`, `"mh"`}},
 		{"logLevel", []string{"", `"debug"`}},
 		{"evictionHard", []string{"", `{"memory.available":"1Gi"}`}},
 	}
@@ -191,7 +216,7 @@ func TestProperty_ANodeSettlesAndReportsTheTruth(t *testing.T) {
 
 func (h *host) checkSettled(values map[string]string, report nodesettings.Report) {
 	wanted := resolved(values).Values
-	if h.running.MaxPods >= podsRefused || h.running.Proxy.Mode == "ipvs" || report.Digest != wanted.Digest() {
+	if h.running.MaxPods >= podsRefused || h.running.Proxy.Mode == "ipvs" || h.running.Proxy.Scheduler == "mh" || report.Digest != wanted.Digest() {
 		h.t.Fatalf("noded runs with %d pods in the mode %s, and reports %+v", h.running.MaxPods, h.running.Proxy.Mode, report)
 	}
 	explained := report.OwnKeys
@@ -227,6 +252,7 @@ func TestFollow_TakesBackWhatTheHostCannotRun(t *testing.T) {
 		{"maxPods", "903", "it crashed or was killed", maxStarts + 1},
 		{"maxPods", "904", "noded did not serve with the new value: the loop is stuck", 2},
 		{"proxy.mode", `"ipvs"`, "no module", 0},
+		{"proxy.scheduler", `"mh"`, "the Service default/web had no rules with the new value: load ip_vs_mh", 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHost(t, t.TempDir(), "")
@@ -239,13 +265,26 @@ func TestFollow_TakesBackWhatTheHostCannotRun(t *testing.T) {
 				if len(refusals) != 1 || !slices.Equal(refusals[0].Keys, []string{c.key}) || !strings.Contains(refusals[0].Reason, c.reason) {
 					t.Errorf("%+v: got the refusals %+v", c, refusals)
 				}
-				if h.running.MaxPods != 50 || h.running.Proxy.Mode != "iptables" || h.starts != c.starts || len(h.process.warnings("n")) != 1 {
+				if h.running.MaxPods != 50 || h.running.Proxy.Mode != "iptables" || h.running.Proxy.Scheduler != "rr" || h.starts != c.starts || len(h.process.warnings("n")) != 1 {
 					t.Errorf("%+v: got %d pods, the mode %s, %d starts and %v", c, h.running.MaxPods, h.running.Proxy.Mode, h.starts, h.process.warnings("n"))
 				}
 				h.process.Retry()
 			}
 			if report := h.settle(nil); h.running.MaxPods != 110 || len(h.object().Annotations) > 0 {
 				t.Errorf("%+v: got %d pods and %+v without settings, want the default and no report", c, h.running.MaxPods, report)
+			}
+		})
+	}
+}
+
+func TestFollow_ChecksOnlyOnceThePodsAreKnown(t *testing.T) {
+	for wait, reason := range map[time.Duration]string{time.Second: "the pods do not fit", time.Hour: "cannot check"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost(t, t.TempDir(), "")
+			h.knowsPodsAt = time.Now().Add(wait)
+			report, err := h.follow(map[string]string{"maxPods": "1"})
+			if h.running.MaxPods != 110 || len(report.Refusals) != 1 || !strings.Contains(report.Refusals[0].Reason, reason) || (err != nil) != (wait > checkTimeout) {
+				t.Errorf("after %s: got %d pods, %+v and %v, want the default and the reason %q", wait, h.running.MaxPods, report, err, reason)
 			}
 		})
 	}
