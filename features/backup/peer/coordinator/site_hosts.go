@@ -26,12 +26,23 @@ var peerConfigDir = filepath.Dir(peer.DefaultConfigPath)
 // configFiles returns this peer's configuration directory, and the files elsewhere that its configuration names. It
 // leaves out the peer's copy of the site's settings, which the snapshot has.
 func (s Site) configFiles(context.Context) ([]sitebackup.ConfigFile, error) {
-	c := s.Config
-	named := []string{s.ConfigPath, c.EncryptionConfig, c.AuditPolicy, c.AuditWebhook, c.AuthenticationConfig, c.AuthenticationWebhook, c.AuthorizationConfig, c.AdmissionConfig, c.SchedulerConfig}
-	named = slices.DeleteFunc(named, func(name string) bool {
-		return !filepath.IsAbs(name) || strings.HasPrefix(name, siteconfig.Dir(c.StateDir)+"/")
+	return configfiles.Read(peerConfigDir, s.namedFiles()...)
+}
+
+// namedFiles also reads controld.yaml, because s.Config names only the copies. The site may not have the originals: with
+// the legacy profile it takes no credentials, and during an upgrade from 0.2.0 it has no settings yet.
+func (s Site) namedFiles() []string {
+	configs, named := []peer.Config{s.Config}, []string{s.ConfigPath}
+	if written, err := peer.LoadConfig(s.ConfigPath); err == nil { // The status reports an invalid file.
+		configs = append(configs, written)
+	}
+	for _, c := range configs {
+		named = append(named, c.EncryptionConfig, c.AuditPolicy, c.AuditWebhook, c.AuthenticationConfig, c.AuthenticationWebhook,
+			c.AuthorizationConfig, c.AdmissionConfig, c.SchedulerConfig)
+	}
+	return slices.DeleteFunc(named, func(name string) bool {
+		return !filepath.IsAbs(name) || strings.HasPrefix(name, siteconfig.Dir(s.Config.StateDir)+"/")
 	})
-	return configfiles.Read(peerConfigDir, named...)
 }
 
 func (s Site) stageHosts(ctx context.Context, dir string) (map[string]string, error) {

@@ -4,13 +4,17 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/api/machine"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/backup/restic/restictest"
 )
 
@@ -55,4 +59,20 @@ func TestBackup_IsCompleteOnlyWithEveryHostsConfiguration(t *testing.T) {
 	wantText(t, f.await(f.create(ctx, false)).Backup.Problems, hostsProblem+"n2")
 	f.wantContents("partial complete complete site-1:3")
 	wantText(t, f.reporter().warnings(), hostsProblem+"n2")
+}
+
+func TestNamedFiles_AreTheOriginalsAndNotThePeersCopies(t *testing.T) {
+	const original, keys = "/srv/webhook.kubeconfig", "/srv/encryption.yaml"
+	config := peer.Default()
+	config.EncryptionConfig, config.AuditWebhook = keys, filepath.Join(siteconfig.InstallDir(config.StateDir), "auditWebhook")
+	s := Site{Peer: &feature.Peer{Config: config}, ConfigPath: filepath.Join(t.TempDir(), "controld.yaml")}
+	for text, want := range map[string][]string{
+		"auditWebhook: " + original: {s.ConfigPath, keys, original},
+		"invalid: [":                {s.ConfigPath, keys},
+	} {
+		must(t, os.WriteFile(s.ConfigPath, []byte(text), 0o600))
+		if got := s.namedFiles(); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", text, got, want)
+		}
+	}
 }
