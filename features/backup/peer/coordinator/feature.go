@@ -50,7 +50,7 @@ func Feature(site Site, destination *access.Manager) feature.Feature {
 	lead := feature.ReadyAtOnce("backups", c.lead)
 	lead.Unused = func() bool { return current.destination() == "" }
 	f.LeaderTasks = []feature.LeaderTask{lead}
-	f.Warnings = r.warnings
+	f.Warnings, f.Check = r.warnings, site.checkDestinations
 	f.Status = func(s *peer.Status) {
 		if status, err := r.status(); err == nil && status.Destination != "" { // The warnings report the error.
 			s.Backup = &status
