@@ -276,6 +276,18 @@ func TestLegacyCluster_KeepsCredentialsOutOfTheStore(t *testing.T) {
 	}
 }
 
+func TestLegacyCluster_CanRollBackWithItsOwnCredentials(t *testing.T) {
+	s := newSite(t, t)
+	s.legacy = true
+	h := s.add(map[string]string{"backupS3": s3Line("b", s.secret("key", "secret"))})
+	s.startAll()
+	reports, err := h.process.reports()
+	must(t, err)
+	if report, hasReported := reports[h.id.ID]; !hasReported || len(report.NotInFile) > 0 {
+		t.Errorf("got %+v, want a report without keys that the file lacks", reports)
+	}
+}
+
 func TestTrial_CoversAnUndecidedKeyAndAPeerWithAnEdit(t *testing.T) {
 	s := newSite(t, t)
 	a, b := s.add(map[string]string{"podEvictionWait": "1m"}), s.add(map[string]string{"podEvictionWait": "2m"})

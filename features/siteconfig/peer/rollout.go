@@ -124,7 +124,7 @@ func (r *restarter) observe(ctx context.Context) (operations.Observation, error)
 	}
 	// A peer that has started with an edit keeps running while the site has yet to take it.
 	outdated := len(r.started.NeedRestart(v.Wanted)) > 0 && len(r.started.NeedRestart(v.Stored)) > 0
-	report := siteconfig.Report{Format: siteconfig.Format, Generation: record.Generation, Outdated: outdated, NotInFile: record.NotInFile(r.id.ID, v.lines)}
+	report := siteconfig.Report{Format: siteconfig.Format, Generation: record.Generation, Outdated: outdated, NotInFile: r.notInFile(record, v)}
 	// A parser's error can quote a file with credentials, and a report is not encrypted.
 	switch {
 	case r.lastApplyError() != nil:
@@ -147,6 +147,13 @@ func (r *restarter) observe(ctx context.Context) (operations.Observation, error)
 			return nil
 		},
 	}, nil
+}
+
+// notInFile counts a line that the legacy profile keeps from the site as the site's value, because this peer runs with it.
+func (m *Manager) notInFile(record siteconfig.Record, v view) []string {
+	_, withheld := m.shareable(v.Edits.Readable())
+	record.Settings = record.Settings.With(withheld.Settings())
+	return record.NotInFile(m.id.ID, v.lines)
 }
 
 func (m *Manager) lastApplyError() error {
