@@ -102,6 +102,11 @@ func checkNamedFiles(desired *sitefile.Desired, o enroll.InitOptions) error {
 
 // apply sets the rest of the file in the running cluster.
 func (s *newSite) apply(c *cobra.Command) (changed bool, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("the cluster is running, but the site file is not fully in effect:\n%w\nCorrect the cause, and run `controld init` again with the same flags", err)
+		}
+	}()
 	plan, err := checkedPlan(c, s.input, s.stateDir, defaultApplyTimeout, func(want *sections.Sections) {
 		if want.Network != nil && s.virtualIP != "" {
 			want.Network.VirtualIP = "" // The cluster has the flag's address.

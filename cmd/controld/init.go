@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
+	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
@@ -169,12 +170,10 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	if timesync.Local().InstallChrony(ctx, "controld", o.Out) {
 		result.Changed = true
 	}
+	var siteErr error // The cluster runs without the rest of the file, so it still gets its recovery key.
 	if site != nil {
-		changed, err := site.apply(c)
-		if err != nil {
-			return fmt.Errorf("the cluster is running, but the site file is not fully applied:\n%w\n"+
-				"Run `controld init` again with the same flags, which also creates the recovery key. `controld token` then prints the join commands", err)
-		}
+		var changed bool
+		changed, siteErr = site.apply(c)
 		result.Changed = result.Changed || changed
 	}
 	ctx, cancel = context.WithTimeout(c.Context(), enrollTimeout) // The site file has a time limit of its own.
@@ -182,11 +181,14 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	// The key comes last, so that no later failure can lose a key that is printed only once.
 	if err := setRecoveryKey(ctx, localRecoveryKeyStore(), keyFile, keepExistingKey, &result); err != nil {
 		if cli.JSON(c) || f.recoveryKeyFile != "" {
-			return fmt.Errorf("the cluster is running, but its recovery key was not set: %w", err)
+			return errors.Join(fmt.Errorf("the cluster is running, but its recovery key was not set: %w", err), siteErr)
 		}
 		fmt.Fprintf(o.Out, "No recovery key was created (%v): run `controld recovery-key`.\n\n", err)
 	}
-	return cli.Print(c, result, func(w io.Writer) error {
+	err = cli.Print(c, result, func(w io.Writer) error {
+		if !outcome.Enrolled && siteErr != nil {
+			return printRecoveryKey(w, result)
+		}
 		if !outcome.Enrolled {
 			return errors.Join(printRepeated(w, result), printRecoveryKey(w, result))
 		}
@@ -196,4 +198,8 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 		}
 		return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, f.tokenTTL)
 	})
+	if err == nil && errors.Is(siteErr, sections.ErrUnverified) {
+		return cli.Exit(cli.ExitDegraded, siteErr)
+	}
+	return errors.Join(err, siteErr)
 }
