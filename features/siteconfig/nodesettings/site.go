@@ -45,7 +45,7 @@ type Settings struct {
 	EvictionPressureTransitionPeriod *config.Value `json:"evictionPressureTransitionPeriod,omitzero"`
 
 	// MemoryReservationPolicy is None, or TieredReservation to protect the memory that pods request from reclaim.
-	MemoryReservationPolicy *string `json:"memoryReservationPolicy,omitzero"`
+	MemoryReservationPolicy *string `json:"memoryReservationPolicy,omitzero" enum:"None,TieredReservation"`
 	// MemoryThrottlingFactor throttles a container at that fraction of the range from its memory request to its limit, unless it is 0.
 	MemoryThrottlingFactor *config.Value `json:"memoryThrottlingFactor,omitzero"`
 	// MemorySwap says whether pods may use swap.
@@ -58,7 +58,7 @@ type Settings struct {
 	// ShutdownGracePeriod is how long a host shutdown waits for pods to terminate.
 	ShutdownGracePeriod *config.Value `json:"shutdownGracePeriod,omitzero"`
 	// RememberPods says which pods start after a reboot while no peer is reachable: none, withoutSecrets or all.
-	RememberPods *string `json:"rememberPods,omitzero"`
+	RememberPods *string `json:"rememberPods,omitzero" enum:"none,withoutSecrets,all"`
 	// SeccompDefault gives containers without a seccomp profile the runtime's default one.
 	SeccompDefault *bool `json:"seccompDefault,omitzero"`
 	// AllowedUnsafeSysctls are the unsafe sysctls that pods may set, as names or as prefixes that end in *.
@@ -70,21 +70,21 @@ type Settings struct {
 	// EnableSystemLogHandler serves the files in /var/log at /logs/ of the node's API.
 	EnableSystemLogHandler *bool `json:"enableSystemLogHandler,omitzero"`
 	// LogLevel is debug, info, warn or error.
-	LogLevel *string `json:"logLevel,omitzero"`
+	LogLevel *string `json:"logLevel,omitzero" enum:"debug,info,warn,error"`
 }
 
 // MemorySwap has the keys of config.MemorySwap.
 type MemorySwap struct {
 	// SwapBehavior is NoSwap, or LimitedSwap to give the containers of Burstable pods swap in proportion to their requests.
-	SwapBehavior *string `json:"swapBehavior,omitzero"`
+	SwapBehavior *string `json:"swapBehavior,omitzero" enum:"NoSwap,LimitedSwap"`
 }
 
 // Proxy has those keys of config.Proxy that a site can set. Each of them is replaced on its own.
 type Proxy struct {
 	// Mode is nftables, iptables or ipvs.
-	Mode *string `json:"mode,omitzero"`
+	Mode *string `json:"mode,omitzero" enum:"nftables,iptables,ipvs"`
 	// Scheduler is the scheduler of the mode ipvs, such as rr or lc.
-	Scheduler *string `json:"scheduler,omitzero"`
+	Scheduler *string `json:"scheduler,omitzero" enum:"rr,wrr,lc,sh,wlc,lblc,lblcr,dh,sed,nq,mh"`
 	// MasqueradeAll applies source NAT to all Service traffic.
 	MasqueradeAll *bool `json:"masqueradeAll,omitzero"`
 	// MasqueradeBit is the bit of the packet mark that asks for masquerading, from 0 to 31.
