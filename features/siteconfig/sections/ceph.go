@@ -29,6 +29,10 @@ func (p *planner) planCeph(want *Ceph) {
 		return
 	case have.Enabling != nil:
 		work.Monitors = have.Enabling
+	case have.FSID != "" && !sameHosts(monitors, have.Monitors) && len(notReady(p.have.Nodes, monitors...)) > 0:
+		// The file may be older than the replacement of a monitor. A stored move would undo that when the name returns.
+		p.refusals.addf("storage.ceph.monitors", "Ceph's monitors run on %s: list those, or move them when these nodes are Ready: %s", list(have.Monitors), list(notReady(p.have.Nodes, monitors...)))
+		return
 	case monitors != nil && (have.Unfinished || !sameHosts(monitors, have.Monitors)):
 		work.Monitors = monitors
 	case have.Unfinished:
@@ -130,6 +134,7 @@ func (p *planner) addMonitors(nodes []string) {
 	}
 	if have.FSID != "" && !sameHosts(have.Monitors, nodes) {
 		step.Description = fmt.Sprintf("move Ceph's monitors from %s to %s", list(have.Monitors), list(nodes))
+		step.Effects = "The monitor, the manager and the metadata server are removed from each host that the file does not list."
 	}
 	if len(have.Adding) > 0 {
 		step.Check = noCheck

@@ -29,9 +29,8 @@ type Step struct {
 	Key string
 	// Description is a phrase in the imperative, with the old and the new value.
 	Description string
-	// Disruptive steps need a confirmation, for which Effects has whole sentences.
-	Disruptive bool
-	Effects    string
+	// Effects says in whole sentences what a disruptive step does.
+	Effects string
 	// Check is the dry run, as far as that is possible before the earlier steps have run. It may ask nodes. It is never nil.
 	Check func(ctx context.Context) error
 	// Run returns when the operation has finished or ctx has ended, and writes its progress to out. After an error that
@@ -77,7 +76,6 @@ type planner struct {
 }
 
 func (p *planner) add(s Step) {
-	s.Disruptive = s.Effects != ""
 	if s.Check == nil {
 		s.Check = noCheck
 	}

@@ -71,6 +71,7 @@ func TestPlan_RefusesWhatCannotChange(t *testing.T) {
 		"network: {podCIDRs: ['fd00::/48']}":                               "cannot be removed",
 		"network: {podCIDRs: [10.244.0.0/16, 'fd00::/48']}":                "write both keys",
 		"network: {serviceCIDRs: [10.0.0.0/24]}":                           "ServiceCIDR object",
+		"storage: {ceph: {monitors: [a, b, replaced]}}":                    "monitors run on a, b, c",
 		"security: {profile: legacy}":                                      "only a restore",
 		"security: {serviceAccountAlgorithm: RS256}":                       "controld certificates rotate",
 		"storage: {ceph: {disks: {a: [{device: /dev/sdb, memory: 1Gi}]}}}": "write 4Gi",
@@ -97,7 +98,7 @@ func TestPlan_HardensALegacySiteOnlyIfTheFileNamesAProfile(t *testing.T) {
 func TestPlan_NotesWhatAFileNeverRemoves(t *testing.T) {
 	site := sectionstest.New(nodes...)
 	mustApply(t, site, parse(t, withCeph))
-	site.Pools["office"] = sections.PoolState{InUse: true}
+	site.Pools["office"] = sections.PoolState{}
 	for text, command := range map[string]string{
 		"storage: {}":                  "controld storage disconnect",
 		"storage: {ceph: {disks: {}}}": "controld storage disk remove 0",

@@ -84,7 +84,7 @@ func (a AddressPool) compareOptions(to AddressPool) (changed differences) {
 	return changed
 }
 
-// planPools deletes pools last, so that a pool with a new name never leaves Services without one.
+// planPools deletes no pool, because kubectl or an application may have created it after the file was written.
 func (p *planner) planPools(want map[string]AddressPool) {
 	if want == nil {
 		return
@@ -93,21 +93,14 @@ func (p *planner) planPools(want map[string]AddressPool) {
 		p.planPool(name, want[name].withDefaults())
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.have.pools)) {
-		switch _, listed := want[name]; {
-		case listed:
-		case p.have.pools[name].InUse:
-			p.notef("addressPools."+name, "the file does not list this pool, but Services have its addresses: list it, or run `kubectl delete addresspool %s`", name)
-		default:
-			p.addPoolChange(PoolChange{Name: name}, Step{
-				Description: fmt.Sprintf("delete the unused pool with %s", list(p.have.pools[name].Spec.Addresses)),
-				Effects:     "New Services will get no address from the pool " + name + ".",
-			})
+		if _, listed := want[name]; !listed {
+			p.notef("addressPools."+name, "the file does not list this pool: list it, or run `kubectl delete addresspool %s`", name)
 		}
 	}
 }
 
 func (p *planner) planPool(name string, want AddressPool) {
-	change := PoolChange{Name: name, Spec: &want}
+	change := PoolChange{Name: name, Spec: want}
 	have, exists := p.have.pools[name]
 	if !exists {
 		p.addPoolChange(change, Step{Description: "create the pool with " + list(want.Addresses)})

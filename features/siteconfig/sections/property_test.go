@@ -3,11 +3,13 @@ package sections_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -138,8 +140,12 @@ func drawSites(t *rapid.T) (sites [2]*sectionstest.Site, want sections.Sections)
 		}
 	}
 	want = drawSections(t)
-	if _, err := sections.Plan(t.Context(), sites[0], want, ""); err != nil { // The networks would shrink.
+	_, err := sections.Plan(t.Context(), sites[0], want, "")
+	if strings.Contains(fmt.Sprint(err), "network") { // The networks would shrink.
 		want.Network.PodCIDRs, want.Network.ServiceCIDRs = nil, nil
+	}
+	if strings.Contains(fmt.Sprint(err), "storage.ceph.monitors") { // They would move while a host is down.
+		want.Storage.Ceph.Monitors = nil
 	}
 	return sites, want
 }
@@ -148,7 +154,7 @@ func check(t *testing.T, checks int, f func(*rapid.T)) {
 	property.Check(t, checks, func(t *rapid.T) { rapid.SyncTest(t, f) })
 }
 
-func TestProperty_ApplyConvergesAndRemovesNothingInUse(t *testing.T) {
+func TestProperty_ApplyConvergesAndRemovesNoDiskOrPool(t *testing.T) {
 	check(t, 150, func(t *rapid.T) {
 		sites, want := drawSites(t)
 		site := sites[0]
@@ -167,9 +173,9 @@ func TestProperty_ApplyConvergesAndRemovesNothingInUse(t *testing.T) {
 				t.Fatalf("the disk %v is gone", disk)
 			}
 		}
-		for name, p := range pools {
-			if _, kept := site.Pools[name]; p.InUse && !kept {
-				t.Fatalf("the pool %s is gone, but was in use", name)
+		for name := range pools {
+			if _, kept := site.Pools[name]; !kept {
+				t.Fatalf("the pool %s is gone", name)
 			}
 		}
 		after := export(t, site)

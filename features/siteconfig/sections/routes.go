@@ -12,7 +12,7 @@ var (
 	PoolsRoute = hostapi.Define[hostapi.None, map[string]PoolState](hostapi.Spec{
 		Method: "GET", Path: "/v1/site/address-pools", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
 	})
-	// SetPoolRoute creates, changes or deletes an AddressPool. It refuses to delete one that is in use.
+	// SetPoolRoute creates or changes an AddressPool.
 	SetPoolRoute = hostapi.Define[PoolChange, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/site/address-pools", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
 		Timeline: "Changed an address pool", DryRun: true, MaxRequestBytes: 1 << 20,
@@ -22,7 +22,23 @@ var (
 		Method: "POST", Path: "/v1/site/deferred", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
 		Timeline: "Changed the work that waits for hosts", DryRun: true, MaxRequestBytes: 1 << 20,
 	})
+	// CheckDirectoryRoute says whether a peer can write to a directory. Any other peer forwards it to that one.
+	CheckDirectoryRoute = hostapi.Define[Directory, DirectoryCheck](hostapi.Spec{
+		Method: "GET", Path: "/tripod/v1/site/check-directory", Listener: hostapi.AdminSocket | hostapi.PeerAPI, Caller: hostapi.Peers,
+		Store: hostapi.NeedsQuorum,
+	})
 )
+
+// Directory is a path on the peer with the name Peer.
+type Directory struct {
+	Peer string `query:"peer"`
+	Path string `query:"path"`
+}
+
+// DirectoryCheck has the cause and the next step if the directory cannot be used.
+type DirectoryCheck struct {
+	Problem string `json:"problem,omitempty"`
+}
 
 // Facts is the part of a site's state that the routes of the other commands lack, or have only at a high cost.
 type Facts struct {
@@ -42,8 +58,8 @@ type PoolState struct {
 	InUse bool `json:"inUse,omitempty"`
 }
 
-// PoolChange deletes a pool if Spec is nil.
+// PoolChange is the whole spec of a pool.
 type PoolChange struct {
-	Name string       `json:"name"`
-	Spec *AddressPool `json:"spec,omitempty"`
+	Name string      `json:"name"`
+	Spec AddressPool `json:"spec"`
 }

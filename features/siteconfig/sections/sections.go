@@ -6,13 +6,13 @@
 package sections
 
 // Sections is a part of the site file. A section or key that is nil or "" is left unchanged, and an empty list or map
-// removes its entries. Export sets every section and key.
+// removes its entries, except pools and disks. Export sets every section and key.
 type Sections struct {
 	// Network has the addresses and names that `controld init` sets.
 	Network *Network `json:"network,omitzero"`
 	// Security has the settings of `controld harden`.
 	Security *Security `json:"security,omitzero"`
-	// AddressPools has the pools for LoadBalancer Services by name; a pool that is not listed is deleted unless it is in use.
+	// AddressPools has the pools for LoadBalancer Services by name; a pool that is not listed is kept.
 	AddressPools map[string]AddressPool `json:"addressPools,omitzero"`
 	// DNS has the settings of `controld dns`.
 	DNS *DNS `json:"dns,omitzero"`

@@ -97,7 +97,7 @@ var descriptions = map[string]string{
 	"sections.PoolBGP.Communities":                           "The standard (64512:100) and large (4200000000:1:2) communities of the routes.",
 	"sections.PoolBGP.LocalPreference":                       "`localPreference` is sent to routers in the nodes' own AS, and is 100 by default.",
 	"sections.PoolBGP.Peers":                                 "Names the BGPPeers that get the routes; by default, all do.",
-	"sections.Sections.AddressPools":                         "The pools for LoadBalancer Services by name; a pool that is not listed is deleted unless it is in use.",
+	"sections.Sections.AddressPools":                         "The pools for LoadBalancer Services by name; a pool that is not listed is kept.",
 	"sections.Sections.DNS":                                  "The settings of `controld dns`.",
 	"sections.Sections.Fencing":                              "The settings of `controld fencing`.",
 	"sections.Sections.Network":                              "The addresses and names that `controld init` sets.",

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
@@ -26,6 +27,10 @@ func Feature(p *feature.Peer, document func() (*seal.Contents, error), admin hos
 		nodes: func() (map[string]bool, bool) { return readyNodes(p) },
 	}
 	pools := poolServer{api: p.API}
+	directories := directoryChecker{
+		peers:  func() []hostclient.Host { return hostclient.Peers(p.Raft.Members(), p.Raft.ID(), p.Config.APIPort) },
+		target: func(h hostclient.Host) hostapi.Target { return p.Hosts.Target(h) },
+	}
 	return feature.Feature{
 		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("site-file", work.lead)},
 		Routes: []hostapi.Handler{
@@ -33,6 +38,7 @@ func Feature(p *feature.Peer, document func() (*seal.Contents, error), admin hos
 			hostapi.Handle(sections.PoolsRoute, hostapi.NoRequest(pools.list)),
 			hostapi.Handle(sections.SetPoolRoute, hostapi.NoResponse(pools.set)),
 			hostapi.Handle(sections.DeferRoute, hostapi.NoResponse(work.replace)),
+			hostapi.Handle(sections.CheckDirectoryRoute, directories.check),
 		},
 		Warnings: work.warnings,
 	}

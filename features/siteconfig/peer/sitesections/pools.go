@@ -3,7 +3,6 @@ package sitesections
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -23,10 +22,7 @@ import (
 
 const fieldManager = "controld-config"
 
-var (
-	addressPools = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "addresspools"}
-	services     = schema.GroupVersionResource{Version: "v1", Resource: "services"}
-)
+var addressPools = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "addresspools"}
 
 // poolServer reads and writes AddressPools.
 type poolServer struct {
@@ -78,9 +74,6 @@ func (s poolServer) set(ctx context.Context, change sections.PoolChange) error {
 	if hostapi.IsDryRun(ctx) {
 		dryRun = []string{metav1.DryRunAll}
 	}
-	if change.Spec == nil {
-		return deletePool(ctx, client, change.Name, dryRun)
-	}
 	encoded, err := json.Marshal(change.Spec)
 	if err != nil {
 		return err
@@ -109,21 +102,4 @@ func writePool(ctx context.Context, client dynamic.ResourceInterface, name strin
 	unstructured.RemoveNestedField(object.Object, "metadata", "annotations", pool.FromConfigurationKey)
 	_, err = client.Update(ctx, object, metav1.UpdateOptions{DryRun: dryRun, FieldManager: fieldManager})
 	return err
-}
-
-// deletePool asks the Services themselves, because the pool's status follows them with a delay.
-func deletePool(ctx context.Context, client dynamic.Interface, name string, dryRun []string) error {
-	all, err := client.Resource(services).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return fmt.Errorf("list the Services: %w", err)
-	}
-	for _, service := range all.Items {
-		if slices.ContainsFunc(pool.ParseAllocations(service.GetAnnotations()[pool.GivenKey]), func(a pool.Allocation) bool { return a.Pool == name }) {
-			return fmt.Errorf("the Service %s/%s has an address of the pool: list the pool in the file, or run `kubectl delete addresspool %s`", service.GetNamespace(), service.GetName(), name)
-		}
-	}
-	if err := client.Resource(addressPools).Delete(ctx, name, metav1.DeleteOptions{DryRun: dryRun}); !apierrors.IsNotFound(err) {
-		return err
-	}
-	return nil
 }

@@ -186,11 +186,7 @@ func (s *Site) harden(_ context.Context, q securityapi.HardenRequest) (r securit
 
 func (s *Site) setPool(c sections.PoolChange) (func(), error) {
 	return func() {
-		if c.Spec == nil {
-			delete(s.Pools, c.Name)
-			return
-		}
-		s.Pools[c.Name] = sections.PoolState{Spec: *c.Spec, InUse: s.Pools[c.Name].InUse}
+		s.Pools[c.Name] = sections.PoolState{Spec: c.Spec, InUse: s.Pools[c.Name].InUse}
 	}, nil
 }
 
