@@ -33,6 +33,7 @@ line is missing. "-" is standard input.
 
 Where a setting needs it, the peers restart one at a time. If one does not serve
 with the new value, the old value returns and the command fails with the reason.
+It also waits until each Ready node has applied or refused its settings.
 
 If the command fails or is interrupted, run it again. It continues where it
 stopped, and changes nothing if the site matches the file. The exit code is 2 if

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -59,19 +60,23 @@ func (p *Plan) Apply(ctx context.Context, out io.Writer) (Outcome, error) {
 		}
 	}
 	if _, hasNodes := p.desired.Settings[siteconfig.NodesKey]; hasNodes {
-		if err := reportNodes(ctx, p.admin, slices.Contains(change.Keys, siteconfig.NodesKey), out); err != nil {
-			return outcome, errors.New(errors.Join(append(unverified, err)...).Error()) // This is a failure, whatever else is unverified.
+		err := awaitNodes(ctx, p.admin, out)
+		if unverified = append(unverified, err); err != nil && !errors.Is(err, sections.ErrUnverified) {
+			return outcome, errors.New(errors.Join(unverified...).Error()) // This is a failure, whatever else is unverified.
 		}
 	}
 	return outcome, errors.Join(unverified...)
 }
 
-// nodePatience is how long the nodes get to accept or refuse new settings. A node that restarts for them takes longer.
-const nodePatience = time.Second
+// nodePatience is how long the wait continues while no further node answers. It covers a node's random delay, a restart
+// that fails, and the restart with the previous values.
+const nodePatience = 2 * time.Minute
 
-// reportNodes says which nodes have yet to follow their settings, and fails if one has refused them.
-func reportNodes(ctx context.Context, admin hostapi.Target, haveChanged bool, out io.Writer) error {
-	for w := newWaiter(io.Discard); ; {
+// awaitNodes returns when every Ready node has applied or refused its settings, also those that an earlier run has stored.
+func awaitNodes(ctx context.Context, admin hostapi.Target, out io.Writer) error {
+	w, awaited := newWaiter(out), map[string]bool{}
+	fewest, lastAnswer := math.MaxInt, time.Now()
+	for {
 		var progress nodesettings.Progress
 		err := Retry(ctx, out, func() (err error) {
 			progress, err = hostapi.Call(ctx, admin, nodesettings.ProgressRoute, hostapi.None{})
@@ -80,9 +85,23 @@ func reportNodes(ctx context.Context, admin hostapi.Target, haveChanged bool, ou
 		if err != nil {
 			return fmt.Errorf("the file is applied, but it is unknown whether the nodes accept their settings: %w", err)
 		}
-		if !haveChanged || len(progress.Pending) == 0 || time.Since(w.began) > nodePatience || !w.pause(ctx, "") {
-			return progress.Conclude(out)
+		for _, node := range progress.Pending {
+			awaited[node] = true
 		}
+		// The new values may be the reason why a node is no longer Ready.
+		lost := slices.DeleteFunc(slices.Clone(progress.Offline), func(node string) bool { return !awaited[node] })
+		silent := slices.Concat(progress.Pending, lost)
+		if len(silent) < fewest {
+			fewest, lastAnswer = len(silent), time.Now()
+		}
+		if len(silent) > 0 && time.Since(lastAnswer) < nodePatience && w.pause(ctx, "the nodes to apply their settings") {
+			continue
+		}
+		if err := progress.Conclude(out); err != nil || len(silent) == 0 {
+			return err
+		}
+		return fmt.Errorf("%s: %w: there is no answer from %s: see `controld status`, upgrade any node that runs 0.2.0, and repeat the command",
+			siteconfig.NodesKey, sections.ErrUnverified, peer.SummarizeHosts(silent))
 	}
 }
 

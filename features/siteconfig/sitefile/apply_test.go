@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
@@ -35,7 +37,8 @@ type fakeSite struct {
 	site              siteconfig.Site
 	refusal           error
 	polls             []poll
-	nodes             nodesettings.Progress
+	nodes             func() nodesettings.Progress
+	directoryProblem  string
 	requests, answers int
 }
 
@@ -63,7 +66,11 @@ func (s *fakeSite) Send(route hostapi.Spec, r *http.Request) (*http.Response, er
 			return change, s.refusal
 		})
 	case path == nodesettings.ProgressRoute.Path:
-		return answer(route, r, func(hostapi.None) (nodesettings.Progress, error) { return s.nodes, nil })
+		return answer(route, r, func(hostapi.None) (nodesettings.Progress, error) { return s.nodes(), nil })
+	case path == sections.CheckDirectoryRoute.Path:
+		return answer(route, r, func(sections.Directory) (sections.DirectoryCheck, error) {
+			return sections.DirectoryCheck{Problem: s.directoryProblem}, nil
+		})
 	case path == siteconfig.SettingsRoute.Path:
 		return answer(route, r, func(hostapi.None) (siteconfig.Site, error) { return s.site, nil })
 	}
@@ -176,12 +183,44 @@ func TestApply_SaysWhatItWaitedForWhenInterrupted(t *testing.T) {
 	}
 }
 
-func TestApply_FailsIfANodeRefusesTheFilesSettings(t *testing.T) {
-	refusal := nodesettings.NodeRefusal{Node: "a", Refusal: nodesettings.Refusal{Keys: []string{"maxPods"}, Reason: "too many"}}
-	site := &fakeSite{polls: []poll{allApplied}, nodes: nodesettings.Progress{Failed: []nodesettings.NodeRefusal{refusal}}}
-	for text, wantFailure := range map[string]bool{"nodes: {settings: {maxPods: 200}}": true, "backupKeep: 3": false} {
-		if _, err := site.compare(t, text, nil).Apply(t.Context(), io.Discard); (err != nil) != wantFailure || err != nil && !strings.Contains(err.Error(), "too many") {
-			t.Errorf("%s: got %v, want the node's reason: %t", text, err, wantFailure)
+func TestApply_WaitsUntilEveryReadyNodeHasAnswered(t *testing.T) {
+	type progress = nodesettings.Progress
+	const file, delay = "nodes: {settings: {maxPods: 200}}", 40 * time.Second
+	refused := progress{Failed: []nodesettings.NodeRefusal{{Node: "a", Refusal: nodesettings.Refusal{Keys: []string{"maxPods"}, Reason: "too many"}}}}
+	pending := func(nodes ...string) progress { return progress{Pending: nodes} }
+	for name, c := range map[string]struct {
+		text string
+		// states follow each other at intervals of delay.
+		states         []progress
+		wantTime       time.Duration
+		wantErr        string
+		wantUnverified bool
+	}{
+		"a file without nodes":  {text: "backupKeep: 3", states: []progress{refused}},
+		"a node that was off":   {text: file, states: []progress{{Offline: []string{"a"}}}},
+		"steady progress":       {text: file, states: []progress{pending("a", "b", "c", "d"), pending("a", "b", "c"), pending("a", "b"), pending("a"), {}}, wantTime: 4 * delay},
+		"an interrupted run":    {text: "nodes: {}", states: []progress{pending("a"), {}}, wantTime: delay},
+		"a late refusal":        {text: file, states: []progress{pending("a"), refused}, wantTime: delay, wantErr: "too many"},
+		"a silent node":         {text: file, states: []progress{pending("old")}, wantTime: nodePatience, wantErr: "old", wantUnverified: true},
+		"a node that goes down": {text: file, states: []progress{pending("lost"), {Offline: []string{"lost"}}}, wantTime: nodePatience, wantErr: "lost", wantUnverified: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			site := &fakeSite{polls: []poll{allApplied}, nodes: func() progress { return c.states[min(int(time.Since(began)/delay), len(c.states)-1)] }}
+			_, err := site.compare(t, c.text, nil).Apply(t.Context(), io.Discard)
+			if took := time.Since(began).Truncate(time.Second); took != c.wantTime || (err == nil) != (c.wantErr == "") ||
+				!strings.Contains(fmt.Sprint(err), c.wantErr) || errors.Is(err, sections.ErrUnverified) != c.wantUnverified {
+				t.Errorf("%s: got %v after %v, want %+v", name, err, took, c)
+			}
+		})
+	}
+}
+
+func TestCheck_NotesABackupDirectoryThatCannotBeUsed(t *testing.T) {
+	for text, want := range map[string]bool{"backupDirectory: {peer: a, path: /mnt/b}": true, "backupDirectory: {}": false, "backupKeep: 3": false} {
+		plan := (&fakeSite{directoryProblem: "it is read-only"}).compare(t, text, nil)
+		if err := plan.Check(t.Context()); err != nil || strings.Contains(printed(t, plan), "it is read-only") != want {
+			t.Errorf("%s: got %v and the notes %q, want the problem: %t", text, err, plan.Notes, want)
 		}
 	}
 }

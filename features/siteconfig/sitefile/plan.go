@@ -2,14 +2,17 @@ package sitefile
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -130,6 +133,10 @@ func (p *Plan) Check(ctx context.Context) error {
 		p.RestartKeys = change.RestartKeys
 		return nil
 	})
+	group.Go(func() error {
+		p.noteBackupDirectory(ctx)
+		return nil
+	})
 	for i, step := range p.steps {
 		group.Go(func() error {
 			errs[1+i] = withKey(step.Key, step.Check(ctx))
@@ -142,6 +149,27 @@ func (p *Plan) Check(ctx context.Context) error {
 	}
 	// A refusal has the same status as a missing quorum. Without the status, Retry takes it as final.
 	return p.desired.Locate(errors.New(err.Error()))
+}
+
+// directoryTimeout limits the wait for a peer that is down, or whose mount hangs.
+const directoryTimeout = 5 * time.Second
+
+// noteBackupDirectory checks a new directory. A problem is no refusal, because the peer or its disk may come later.
+func (p *Plan) noteBackupDirectory(ctx context.Context) {
+	const key = "backupDirectory"
+	var dir peer.BackupDirectory
+	isChanged := slices.ContainsFunc(p.Differences, func(d Difference) bool { return strings.HasPrefix(d.Key, key) })
+	if !isChanged || json.Unmarshal(p.desired.Settings.Get(key).Value, &dir) != nil || dir.Path == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
+	defer cancel()
+	switch check, err := hostapi.Call(ctx, p.admin, sections.CheckDirectoryRoute, sections.Directory{Peer: dir.Peer, Path: dir.Path}); {
+	case err != nil:
+		p.Notes = append(p.Notes, fmt.Sprintf("%s: it is unknown whether peer %s can write to %s: %v", key, dir.Peer, dir.Path, err))
+	case check.Problem != "":
+		p.Notes = append(p.Notes, key+": backups will fail, because "+check.Problem)
+	}
 }
 
 func withKey(key string, err error) error {

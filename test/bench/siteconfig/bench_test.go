@@ -13,6 +13,8 @@ import (
 
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/api/nodefeed"
+	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 	"github.com/tripod-cluster/tripod/test/bench/figure"
 	"github.com/tripod-cluster/tripod/test/harness/hollow"
@@ -114,11 +116,24 @@ func newNodes(t *testing.T, p *plane.Plane) *hollow.Cluster {
 	p.AnswerNodeProbes(t, testpods.NodeNetwork)
 	trust, err := rest.TLSConfigFor(p.Config(t))
 	must(t, err)
-	config := hollow.Config{Behavior: hollow.Noded, Roots: trust.RootCAs, Certificate: p.NodeCertificates(t)}
+	config := hollow.Config{Behavior: hollow.Noded, Roots: trust.RootCAs, Certificate: p.NodeCertificates(t), OnSettings: reportSettings}
 	for i := range p.Peers() {
 		config.Servers = append(config.Servers, strings.TrimPrefix(p.Spread(i), "https://"))
 	}
 	return hollow.New(t.Context(), config)
+}
+
+// reportSettings returns the patch with which a node that no override selects reports that it has applied its values.
+func reportSettings(s nodefeed.Settings) []byte {
+	if s.Nodes == nil {
+		return nil
+	}
+	site, err := nodesettings.Decode(*s.Nodes)
+	if err != nil {
+		return nil // The command then names the silent nodes.
+	}
+	report := fmt.Sprintf(`{"digest":%q}`, site.Resolve(nil).Values.Digest())
+	return fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, nodesettings.ReportAnnotation, report)
 }
 
 func must(t *testing.T, err error) {

@@ -35,6 +35,8 @@ type Config struct {
 	Certificate func(node string) (tls.Certificate, error)
 	// OnPod is called when a node's watch shows a new pending pod, and again when it shows that pod as ready.
 	OnPod func(name string, ready bool)
+	// OnSettings, if it is set, returns the merge patch that a node sends for its Node when it gets settings, or nil.
+	OnSettings func(nodefeed.Settings) []byte
 }
 
 // Cluster is a set of hollow nodes. Its methods must not be called concurrently.

@@ -70,6 +70,9 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 		feed := n.newReceiver()
 		feed.CarryWatches(demux)
 		go n.followNodeFeed(running, feed, newState(), &from.nodeFeed)
+		if n.cluster.cfg.OnSettings != nil {
+			go n.answerSettings(running, feed)
+		}
 	}
 	if from.resourceVersion == "" {
 		if err := n.sendStartupRequests(ctx); err != nil {

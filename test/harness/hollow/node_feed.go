@@ -1,6 +1,7 @@
 package hollow
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/api/nodefeed"
@@ -24,6 +26,26 @@ func (n *node) newReceiver() *nodefeed.Receiver {
 func (n *node) followNodeFeed(ctx context.Context, feed *nodefeed.Receiver, state *streamState, position *nodefeed.Position) {
 	err := streamTransport{n.client, state.opened}.follow(ctx, feed, position, nil)
 	state.failed(ctx, nodefeed.Path, err, func() { n.followNodeFeed(ctx, feed, state, position) })
+}
+
+// answerSettings sends each new patch of Config.OnSettings.
+func (n *node) answerSettings(ctx context.Context, feed *nodefeed.Receiver) {
+	var sent []byte
+	for {
+		settings, changed := feed.Settings()
+		if patch := n.cluster.cfg.OnSettings(settings); patch != nil && !bytes.Equal(patch, sent) {
+			r := request{method: http.MethodPatch, path: "/api/v1/nodes/" + n.name, contentType: string(types.MergePatchType), body: patch}
+			if n.client.callUntilSuccess(ctx, "settings", r) != nil {
+				return
+			}
+			sent = patch
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
 }
 
 // readNodeFeed advances position to the current state of the cluster.
