@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
@@ -22,7 +21,7 @@ type Layout struct {
 type OSD struct {
 	ID         int
 	UUID, Host string
-	// Device is the path of its disk. It is empty for a file, and for several disks.
+	// Device is the path of its disk. It is empty if that is not known.
 	Device string
 	// Memory is what its node reserves for it, in bytes.
 	Memory  int64
@@ -30,7 +29,7 @@ type OSD struct {
 	Address netip.AddrPort
 }
 
-// Layout needs only the monitors.
+// Layout needs only the monitors. It leaves the OSDs' hosts and devices to the caller, who has the record of the disks.
 func (c Client) Layout(ctx context.Context) (l Layout, _ error) {
 	quorum, err := query[struct {
 		Names  []string `json:"quorum_names"`
@@ -47,30 +46,12 @@ func (c Client) Layout(ctx context.Context) (l Layout, _ error) {
 	if err != nil {
 		return l, err
 	}
-	metadata, err := query[[]struct {
-		ID                int
-		Hostname, Devices string
-		Access            string `json:"bluestore_bdev_access_mode"`
-	}](ctx, c, "ceph", "osd", "metadata")
-	if err != nil {
-		return l, fmt.Errorf("list Ceph's disks: %w", err)
-	}
 	settings, err := query[[]setting](ctx, c, "ceph", "config", "dump")
 	if err != nil {
 		return l, fmt.Errorf("read Ceph's settings: %w", err)
 	}
 	for _, entry := range entries {
-		osd := OSD{ID: entry.OSD, UUID: entry.UUID, Up: entry.Up != 0, Address: entry.Public.version2(), Memory: reservedMemory(settings, entry.OSD)}
-		for _, m := range metadata {
-			if m.ID != osd.ID {
-				continue
-			}
-			osd.Host = m.Hostname
-			if m.Access == "blk" && m.Devices != "" && !strings.Contains(m.Devices, ",") {
-				osd.Device = "/dev/" + m.Devices
-			}
-		}
-		l.OSDs = append(l.OSDs, osd)
+		l.OSDs = append(l.OSDs, OSD{ID: entry.OSD, UUID: entry.UUID, Up: entry.Up != 0, Address: entry.Public.version2(), Memory: reservedMemory(settings, entry.OSD)})
 	}
 	return l, nil
 }

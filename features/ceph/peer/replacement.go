@@ -1,10 +1,12 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/features/ceph"
@@ -29,7 +31,34 @@ func (m *Manager) Layout(ctx context.Context) (ceph.Layout, error) {
 		return ceph.Layout{}, err
 	}
 	c.callTimeout = connectTimeout
-	return c.client().Layout(ctx)
+	layout, err := c.client().Layout(ctx)
+	if err != nil {
+		return layout, err
+	}
+	stored, err := m.storedLayout(c.FSID)
+	if err != nil {
+		return layout, err
+	}
+	found, err := c.client().DiskDevices(ctx)
+	if err != nil {
+		return layout, err
+	}
+	describeOSDs(layout.OSDs, mergeDisks(stored.Disks, found))
+	return layout, nil
+}
+
+// describeOSDs gives the OSDs the host, the path and the memory that the site file has for them.
+func describeOSDs(osds []ceph.OSD, disks []cephapi.AddedDisk) {
+	for _, disk := range disks {
+		i := slices.IndexFunc(osds, func(osd ceph.OSD) bool { return osd.ID == disk.ID })
+		if i < 0 {
+			continue
+		}
+		osds[i].Host, osds[i].Memory = cephapi.HostOf(disk.Node), cmp.Or(disk.Memory, osds[i].Memory)
+		if !strings.HasPrefix(disk.Device, "/var/lib/ceph/osd/") { // That is only the OSD's link to an unknown device.
+			osds[i].Device = disk.Device
+		}
+	}
 }
 
 // MoveMonitor gives the monitor, manager and metadata server of a lost node to another, which may have the same name.

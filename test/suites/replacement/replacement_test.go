@@ -23,6 +23,8 @@ import (
 const (
 	maxCommands = 5
 	checksum    = "kubectl exec db-0 -- sh -c 'sha256sum </volume/data'"
+	// describeCeph prints the section storage of the site file.
+	describeCeph = "controld config export | awk '/^[a-z]/ { inside = /^storage:/ } inside'"
 
 	// database can run only on the node with the label and the taint.
 	database = `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {selector: {matchLabels: {app: db}},
@@ -53,11 +55,12 @@ func TestReplace_LostHostNeedsFiveCommands(t *testing.T) {
 	name := s.lost.Name()
 	want := s.setUp(t)
 	claimUID := s.operator.Run(t, "kubectl get pvc data-db-0 -o jsonpath={.metadata.uid}")
+	cephBefore := s.operator.Run(t, describeCeph, cephsite.DiskDir+"/first")
 
 	replace := strings.ReplaceAll(commandOfPage(t), "host3", name)
 	s.operator.ExpectFailure(t, replace+" --yes", "may be running")
 	s.lost.Kill(t)
-	s.operator.Await(t, replace+" --dry-run", "Peer", "site/role=db", "Ceph monitor", "Ceph OSD", "PVC default/data-db-0", "its backup in set")
+	s.operator.Await(t, replace+" --dry-run", "Peer", "site/role=db", "Ceph monitor", "Ceph OSD", cephsite.DiskDir+"/first", "PVC default/data-db-0", "its backup in set")
 	s.operator.ExpectFailure(t, "controld node replace "+name+" --yes", "--powered-off")
 
 	s.runCommands(t, replace)
@@ -66,6 +69,7 @@ func TestReplace_LostHostNeedsFiveCommands(t *testing.T) {
 	s.operator.Await(t, "kubectl get node "+name+" -o 'jsonpath={.metadata.labels.site/role} {.spec.taints[*].key} {.status.addresses[*].address}'", "db site/role ", s.successor.Addr())
 	s.operator.Await(t, "controld storage", "HEALTH_OK")
 	s.operator.Await(t, "ceph status", "mon: 3 daemons", "3 osds: 3 up")
+	s.operator.AwaitEqual(t, describeCeph, cephBefore)
 	s.operator.AwaitEqual(t, checksum, want)
 	s.operator.Run(t, "kubectl exec db-0 -- sh -c '! ls /volume/started-empty-*'")
 	s.operator.AwaitEqual(t, "kubectl get pvc -A -o 'jsonpath={.items[*].metadata.uid} {.items[*].status.phase}'", claimUID+" Bound")
@@ -114,9 +118,9 @@ func commandOfPage(t *testing.T) string {
 // a disk would do, and gives noded the settings for hosts that share one machine.
 func (s site) runCommands(t *testing.T, replace string) {
 	s.successor.Run(t, fmt.Sprintf("hostname %s; hostname >/etc/hostname", s.lost))
-	testbed.Must(t, cephsite.CreateDisk(s.successor, "new"))
+	testbed.Must(t, cephsite.CreateDisk(s.successor, "first"))
 
-	output := s.operator.Run(t, replace+" --yes --disk "+cephsite.DiskDir+"/new")
+	output := s.operator.Run(t, replace+" --yes")
 	_, printed, _ := strings.Cut(output, "run these commands on it")
 	printed, _, _ = strings.Cut(printed, "These steps remain")
 	count := 1
