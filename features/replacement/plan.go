@@ -137,7 +137,7 @@ func (r Replacement) PlanCeph(o CephState) Step {
 			step.Disk = disk
 			return step
 		case state == OSDDown:
-			return wait(operation.Running, "waiting for the OSD on %s to start", disk.Device)
+			return wait(operation.Stopped, "the new OSD on %s is down: see `controld storage`, and `journalctl -u 'ceph-osd@*'` on %s", disk.Device, r.NewName)
 		}
 	}
 	for _, osd := range r.Ceph.OSDs {
@@ -234,7 +234,8 @@ func (r Replacement) PlanVolume(v Volume, o VolumeState) Step {
 	case o.Staging != StagingAbsent:
 		return wait(operation.Running, "restoring PVC %s from set %s", v.Key(), v.Set)
 	case v.Set == "":
-		return wait(operation.Stopped, "PVC %s has no backup: bring its disk to %s, or give up its data by deleting the PVC and its pods", v.Key(), r.NewName)
+		return wait(operation.Stopped, "PVC %s has no backup, because %s: run `controld node replace %s` to search the sets again, bring its disk to %s, "+
+			"or give up its data by deleting the PVC and its pods", v.Key(), v.NoBackup, r.Name, r.NewName)
 	}
 	return act(StartRestore, "restoring PVC %s from set %s", v.Key(), v.Set)
 }

@@ -113,7 +113,7 @@ type Ceph struct {
 type OSD struct {
 	ID   int    `json:"id"`
 	UUID string `json:"uuid"`
-	// Device is empty if the OSD was not on exactly one block device.
+	// Device is the path with which its disk was added. It is empty if that is not known.
 	Device      string `json:"device,omitempty"`
 	MemoryBytes int64  `json:"memoryBytes"`
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"path"
 	"slices"
+	"time"
 
 	"sigs.k8s.io/yaml"
 
@@ -53,7 +54,7 @@ func (m *Manager) listSets(ctx context.Context) (*access.Session, []sitebackup.S
 }
 
 // chooseBackup takes the sets from the newest. It goes by the PVC's UID, because an earlier PVC of that name had other
-// data. Retention keeps that set while the PVC exists.
+// data. Retention keeps the newest copy while the PVC exists.
 func chooseBackup(v *replacement.Volume, sets []sitebackup.SetInfo) {
 	v.NoBackup = "no set has its data"
 	for _, set := range sets {
@@ -67,6 +68,18 @@ func chooseBackup(v *replacement.Volume, sets []sitebackup.SetInfo) {
 			v.NoBackup = "it is excluded from the backups"
 		}
 	}
+}
+
+// renewBackup chooses a volume's set again, and reports whether that has changed. A backup that was running at the loss
+// may have saved a newer copy, for which retention deletes the chosen one. An older copy needs another confirmation.
+func renewBackup(v *replacement.Volume, sets []sitebackup.SetInfo) (changed bool) {
+	confirmed := *v
+	v.Set, v.Captured = "", time.Time{}
+	if chooseBackup(v, sets); v.Set != "" && v.Captured.Before(confirmed.Captured) {
+		v.NoBackup = "its copy in set " + confirmed.Set + " is missing or damaged, and the one in set " + v.Set + " is older"
+		v.Set, v.Captured = "", time.Time{}
+	}
+	return v.Set != confirmed.Set
 }
 
 // readStorageConfig returns the key storage of a node's newest saved noded.yaml, or "". The other keys may have secrets.

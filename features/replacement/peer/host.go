@@ -74,7 +74,7 @@ func (p *pass) advanceHost(ctx context.Context) error {
 		}
 	}
 	step := r.PlanHost(o)
-	p.run(step, func() error { return p.changeHost(ctx, step.Action) })
+	p.run(step, func() error { return p.changeHost(ctx, step.Action, o) })
 	return nil
 }
 
@@ -94,7 +94,7 @@ func (p *pass) observeHost(ctx context.Context) (o replacement.HostState, _ erro
 	if _, err := p.Records.Get(noderevocation.Prefix+r.Node.Name, &revocation); err != nil {
 		return o, err
 	}
-	o.NodeRevoked = revocation.IssuedBefore.Equal(r.Started.Add(-clockMargin))
+	o.NodeRevoked = !revocation.IssuedBefore.Before(r.Started.Add(-clockMargin))
 	old, err := orNil(p.cluster.client.CoreV1().Nodes().Get(ctx, r.Node.Name, metav1.GetOptions{}))
 	if err != nil {
 		return o, err
@@ -109,13 +109,22 @@ func (p *pass) observeHost(ctx context.Context) (o replacement.HostState, _ erro
 	return o, err
 }
 
-func (p *pass) changeHost(ctx context.Context, action replacement.Action) error {
+// revocationTime returns the time before which the lost node has got its certificates. It may have returned and renewed
+// one since the start. Once its Node is gone, a later certificate may be the new host's.
+func revocationTime(started, now time.Time, o replacement.HostState) time.Time {
+	if o.OldNodeExists && now.After(started) {
+		return now.Add(-clockMargin)
+	}
+	return started.Add(-clockMargin)
+}
+
+func (p *pass) changeHost(ctx context.Context, action replacement.Action, o replacement.HostState) error {
 	r := p.record.Replacement
 	switch action {
 	case replacement.RemovePeer:
 		return p.RemovePeer(ctx, r.Peer.ID)
 	case replacement.RevokeNode:
-		revocation := noderevocation.Revocation{Format: noderevocation.Format, IssuedBefore: r.Started.Add(-clockMargin)}
+		revocation := noderevocation.Revocation{Format: noderevocation.Format, IssuedBefore: revocationTime(r.Started, time.Now(), o)}
 		return p.Records.Write(ctx, map[string]any{noderevocation.Prefix + r.Node.Name: revocation})
 	case replacement.DeleteNode:
 		return p.cluster.deleteNode(ctx, *r.Node)

@@ -99,6 +99,45 @@ func TestChooseBackup_TakesTheNewestUndamagedCopyOfThePVC(t *testing.T) {
 	}
 }
 
+func TestRenewBackup_TakesAnOlderCopyOnlyAfterAConfirmation(t *testing.T) {
+	set := func(id string, hour int64) sitebackup.SetInfo {
+		saved := sitebackup.Volume{UID: "claim"}
+		saved.Outcome, saved.Captured = sitebackup.Saved, time.Unix(3600*hour, 0)
+		return sitebackup.SetInfo{Set: sitebackup.Set{ID: id, Volumes: []sitebackup.Volume{saved}}}
+	}
+	newer, confirmed, older := set("newer", 3), set("confirmed", 2), set("older", 1)
+	for _, tc := range []struct {
+		sets []sitebackup.SetInfo
+		want string
+	}{
+		{[]sitebackup.SetInfo{confirmed, older}, "confirmed"},
+		{[]sitebackup.SetInfo{newer}, "newer"},
+		{[]sitebackup.SetInfo{older}, ""},
+		{nil, ""},
+	} {
+		v := replacement.Volume{ClaimUID: "claim"}
+		chooseBackup(&v, []sitebackup.SetInfo{confirmed})
+		if changed := renewBackup(&v, tc.sets); v.Set != tc.want || changed != (tc.want != "confirmed") || (v.NoBackup == "") == (v.Set == "") {
+			t.Errorf("got %+v and changed %t, want the set %q", v, changed, tc.want)
+		}
+	}
+}
+
+func TestRevocationTime_CoversARenewalAfterTheStart(t *testing.T) {
+	started, oldNode := time.Unix(1e9, 0), replacement.HostState{OldNodeExists: true}
+	renewed, now := started.Add(time.Hour), started.Add(2*time.Hour)
+	if got := revocationTime(started, now, oldNode); !got.After(renewed) || !got.Before(now) {
+		t.Errorf("got %v, want a time between %v and %v", got, renewed, now)
+	}
+	want := started.Add(-clockMargin)
+	if got := revocationTime(started, now, replacement.HostState{}); !got.Equal(want) {
+		t.Errorf("without the old Node: got %v, want %v", got, want)
+	}
+	if got := revocationTime(started, started.Add(-time.Hour), oldNode); !got.Equal(want) {
+		t.Errorf("on a leader whose clock is behind: got %v, want %v", got, want)
+	}
+}
+
 func TestStorageSection_LeavesOutTheOtherKeys(t *testing.T) {
 	for file, want := range map[string]string{
 		"password: secret\nstorage: {pools: [{name: fast}]}\n": "storage:\n  pools:\n  - name: fast\n",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -64,6 +65,10 @@ func isTiedTo(pv *corev1.PersistentVolume, node string) bool {
 
 func (p *pass) advanceVolumes(ctx context.Context) error {
 	var node *nodeDisks
+	listSets := sync.OnceValues(func() ([]sitebackup.SetInfo, error) {
+		_, sets, err := p.listSets(ctx)
+		return sets, err
+	})
 	for i, v := range p.record.Volumes {
 		if v.Result != "" {
 			continue
@@ -82,6 +87,15 @@ func (p *pass) advanceVolumes(ctx context.Context) error {
 		step := p.record.PlanVolume(v, objects.state)
 		p.run(step, func() error {
 			node = nil // The next step needs a new observation.
+			if step.Action == replacement.StartRestore {
+				sets, err := listSets()
+				if err != nil {
+					return err
+				}
+				if renewBackup(&v, sets) {
+					return p.update(ctx, func(r *replacement.Replacement) { r.Volumes[i] = v })
+				}
+			}
 			return p.cluster.changeVolume(ctx, objects, step.Action)
 		})
 		if step.IsDone() {
@@ -195,10 +209,14 @@ func (c cluster) restoreProblem(staging *corev1.PersistentVolumeClaim) (string, 
 	retry := "to try again, run `kubectl delete " + object + "`"
 	restore := find(all, func(r sitebackup.Restore) bool { return r.Namespace == staging.Namespace && r.Name == staging.Name })
 	switch {
-	case restore != nil && (restore.Phase == sitebackup.PhaseFailed || restore.Phase == sitebackup.PhaseCancelled):
+	case restore == nil:
+		return "its restore has no record: " + retry, nil
+	case restore.Phase == sitebackup.PhaseFailed || restore.Phase == sitebackup.PhaseCancelled:
 		return fmt.Sprintf("its restore is %s (%s): %s", restore.Phase, restore.Error, retry), nil
 	case staging.Annotations[volume.AnnSelectedNode] == "":
 		return "the node cannot create the volume: see `kubectl describe " + object + "`; " + retry, nil
+	case restore.Phase == sitebackup.PhaseWaiting:
+		return restore.Error, nil
 	}
 	return "", nil
 }

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -20,13 +21,34 @@ import (
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
-type fakeRestores struct{}
+type fakeRestores []sitebackup.Restore
 
 func (fakeRestores) Start(context.Context, sitebackup.RestoreRequest) ([]sitebackup.Restore, error) {
 	return []sitebackup.Restore{{Token: "token"}}, nil
 }
 
-func (fakeRestores) List() ([]sitebackup.Restore, error) { return nil, nil }
+func (f fakeRestores) List() ([]sitebackup.Restore, error) { return f, nil }
+
+func TestRestoreProblem_ReportsARestoreThatCannotAdvance(t *testing.T) {
+	name, staging := sitebackup.Claim{Namespace: "kube-system", Name: "staging"}, &corev1.PersistentVolumeClaim{}
+	staging.Namespace, staging.Name = name.Namespace, name.Name
+	restoreclaim.SetSource(staging, "token", "new")
+	for _, tc := range []struct {
+		restores fakeRestores
+		want     string
+	}{
+		{nil, "has no record"},
+		{fakeRestores{{Claim: name, Phase: sitebackup.PhaseWaiting, Error: "its StorageClass is missing"}}, "its StorageClass is missing"},
+		{fakeRestores{{Claim: name, Phase: sitebackup.PhaseFailed}}, "kubectl delete pvc -n kube-system staging"},
+		{fakeRestores{{Claim: name, Phase: sitebackup.PhaseWaiting}}, ""},
+		{fakeRestores{{Claim: name, Phase: sitebackup.PhaseRunning}}, ""},
+	} {
+		got, err := cluster{restores: tc.restores}.restoreProblem(staging)
+		if err != nil || !strings.Contains(got, tc.want) || (got == "") != (tc.want == "") {
+			t.Errorf("%+v: got %q and %v, want %q", tc.restores, got, err, tc.want)
+		}
+	}
+}
 
 func localPV(name, node string) *corev1.PersistentVolume {
 	onNode := corev1.NodeSelectorRequirement{Key: disks.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}
