@@ -26,6 +26,8 @@ type Applier[T any] struct {
 	// Staggered delays each change by a random part of Node.ScaledInterval, so that the nodes do not all restart or renew
 	// their certificates at once. The first value is not delayed.
 	Staggered bool
+	// IsHarmless, if it is set, exempts a change from that delay.
+	IsHarmless func(next *T) bool
 	// Wake, if it is set, makes the Applier call Field and Apply again. It does not shorten the delay of a change.
 	Wake <-chan struct{}
 }
@@ -44,7 +46,7 @@ func (a Applier[T]) run(ctx context.Context, n *Node, latest func() (nodefeed.Se
 		settings, changed := latest()
 		if next := a.Field(settings); next != nil && !reflect.DeepEqual(next, value) {
 			var delay time.Duration
-			if a.Staggered && value != nil {
+			if a.Staggered && value != nil && (a.IsHarmless == nil || !a.IsHarmless(next)) {
 				delay = rand.N(n.ScaledInterval())
 			}
 			value, due, isNew = next, time.After(delay), true

@@ -26,6 +26,7 @@ func TestApplier_RetriesWithTheLatestValueAndStaggersChanges(t *testing.T) {
 			applied <- v.Generation
 			return <-results
 		}}
+		a.IsHarmless = func(next *pki.Trust) bool { return next.Generation == 3 }
 		go func() {
 			ended <- a.run(t.Context(), n, func() (nodefeed.Settings, <-chan struct{}) { return nodefeed.Settings{Trust: trust.Load()}, changed })
 		}()
@@ -37,7 +38,8 @@ func TestApplier_RetriesWithTheLatestValueAndStaggersChanges(t *testing.T) {
 			{1, 0, 0, io.ErrShortWrite},
 			{1, applyRetryDelay, applyRetryDelay, io.ErrShortWrite},
 			{2, time.Nanosecond, n.ScaledInterval(), nil},
-			{2, reapplyInterval, reapplyInterval, ErrRestart},
+			{3, 0, 0, nil},
+			{3, reapplyInterval, reapplyInterval, ErrRestart},
 		} {
 			synctest.Wait()
 			began := time.Now()

@@ -87,8 +87,13 @@ func (f follower) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	applier := feature.Applier[nodesettings.Resolved]{Name: "site settings", Staggered: true, Field: f.resolve, Wake: f.wake, Apply: f.applyAndReport}
+	applier := feature.Applier[nodesettings.Resolved]{Name: "site settings", Staggered: true, IsHarmless: f.isHarmless, Field: f.resolve, Wake: f.wake, Apply: f.applyAndReport}
 	return applier.Task(f.Node).Run(ctx)
+}
+
+// isHarmless reports whether all nodes may take the values at once, because they neither restart nor touch Service rules.
+func (f follower) isHarmless(next *nodesettings.Resolved) bool {
+	return len(without(f.state.Load().Good.Values.Changed(next.Values), []string{"logLevel"})) == 0
 }
 
 // resolve returns nil while the section or the node's labels are unknown.

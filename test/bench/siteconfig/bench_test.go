@@ -79,7 +79,7 @@ func measurements(t *testing.T, p *plane.Plane, file *siteFile) []measurement {
 			return timeCommand(t, p, 0, "config", "export", "--dir", filepath.Join(t.TempDir(), "site"))
 		}},
 		{"apply of a backup key", func() time.Duration { return applyChange(file.changeBackupKeep) }},
-		{"apply of a node key", func() time.Duration { return applyChange(file.changeMaxPods) }},
+		{"apply of a node key", func() time.Duration { return applyChange(file.changeLogLevel) }},
 	}
 }
 
@@ -106,7 +106,7 @@ func exportSiteFile(t *testing.T, p *plane.Plane) *siteFile {
 	dir := filepath.Join(t.TempDir(), "site")
 	timeCommand(t, p, 0, "config", "export", "--dir", dir)
 	file := readSiteFile(t, filepath.Join(dir, "site.yaml"))
-	file.changeMaxPods(t)
+	file.changeLogLevel(t)
 	timeCommand(t, p, 0, "config", "apply", file.path, "--yes")
 	return file
 }

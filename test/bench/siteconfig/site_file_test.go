@@ -44,9 +44,9 @@ func siteKeys(t *testing.T) map[string]any {
 
 // siteFile is an exported site file. Each change gives a key a value that it has not had before.
 type siteFile struct {
-	path     string
-	document map[string]any
-	changes  int
+	path                  string
+	document              map[string]any
+	changes, levelChanges int
 }
 
 func readSiteFile(t *testing.T, path string) *siteFile {
@@ -67,7 +67,8 @@ func (f *siteFile) set(t *testing.T, key string, value any) {
 
 func (f *siteFile) changeBackupKeep(t *testing.T) { f.set(t, "backupKeep", 10+f.changes) }
 
-func (f *siteFile) changeMaxPods(t *testing.T) {
+func (f *siteFile) changeLogLevel(t *testing.T) {
+	f.levelChanges++
 	var overrides []map[string]any
 	for rack := range 10 {
 		overrides = append(overrides, map[string]any{
@@ -75,5 +76,5 @@ func (f *siteFile) changeMaxPods(t *testing.T) {
 			"settings": map[string]any{"systemReserved": map[string]string{"cpu": "500m", "memory": "1Gi"}},
 		})
 	}
-	f.set(t, "nodes", map[string]any{"settings": map[string]int{"maxPods": 120 + f.changes}, "overrides": overrides})
+	f.set(t, "nodes", map[string]any{"settings": map[string]string{"logLevel": []string{"info", "warn"}[f.levelChanges%2]}, "overrides": overrides})
 }
