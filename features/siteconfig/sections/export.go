@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/api/resource"
 
@@ -63,6 +64,10 @@ func exportStorage(l cephapi.Layout) *Storage {
 	}
 	disks := map[string][]Disk{}
 	for _, d := range l.Disks {
+		// After a disk was swapped, the old OSD has the same path until it is removed.
+		if slices.ContainsFunc(l.Disks, func(o cephapi.AddedDisk) bool { return o.Node == d.Node && o.Device == d.Device && o.ID > d.ID }) {
+			continue
+		}
 		disk := Disk{Device: d.Device}
 		// The default is left out like an unknown size, so that a site built from this export has the same export.
 		if d.Memory != 0 && d.Memory != cephapi.DefaultDiskMemory {
