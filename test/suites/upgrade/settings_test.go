@@ -19,11 +19,15 @@ import (
 
 // Each of these files has an effect that the defaults lack.
 const writeSettingFiles = `cd /etc/controld
-echo '{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Request, verbs: [create], resources: [{resources: [configmaps]}]}]}' >audit.yaml
-echo '{apiVersion: apiserver.config.k8s.io/v1, kind: AuthenticationConfiguration,
-  anonymous: {enabled: true, conditions: [{path: /livez}, {path: /readyz}, {path: /healthz}, {path: /metrics}]}}' >authentication.yaml
-echo '{apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration,
-  profiles: [{schedulerName: default-scheduler}, {schedulerName: second}]}' >scheduler.yaml
+echo 'apiVersion: audit.k8s.io/v1
+kind: Policy
+rules: [{level: Request, verbs: [create], resources: [{resources: [configmaps]}]}]' >audit.yaml
+echo 'apiVersion: apiserver.config.k8s.io/v1
+kind: AuthenticationConfiguration
+anonymous: {enabled: true, conditions: [{path: /livez}, {path: /readyz}, {path: /healthz}, {path: /metrics}]}' >authentication.yaml
+echo 'apiVersion: kubescheduler.config.k8s.io/v1
+kind: KubeSchedulerConfiguration
+profiles: [{schedulerName: default-scheduler}, {schedulerName: second}]' >scheduler.yaml
 chmod 644 audit.yaml authentication.yaml scheduler.yaml
 install -d -o controld -g controld /var/backups/tripod`
 
