@@ -28,6 +28,9 @@ func assembledPeer(t *testing.T) *Peer {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if p.settings, err = openSettings(cfg, id, o.Options); err != nil {
+		t.Fatal(err)
+	}
 	if err := p.openStore(o.metrics, o.Log); err != nil {
 		t.Fatal(err)
 	}

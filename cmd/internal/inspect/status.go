@@ -119,6 +119,9 @@ func PrintStatus(out io.Writer, st peer.Status) error {
 		fmt.Fprintf(out, "operation: %s\n", o)
 	}
 	printRestores(out, st)
+	for _, code := range []health.Code{health.SiteWorkWaiting, health.NodeSettingsPending, health.NodeSettingsOverridden} {
+		PrintAdvice(out, "note: ", st.Health, code)
+	}
 	PrintAdvice(out, "note: ", st.Health, health.TimeNoSource)
 	if !slices.ContainsFunc(st.Operations, func(o operation.Status) bool { return o.Kind == operation.Readdress }) {
 		PrintAdvice(out, "note: ", st.Health, health.ReaddressPlanned)

@@ -41,7 +41,8 @@ func TestCopy(t *testing.T) {
 	}
 	testbed.Must(t, os.WriteFile(filepath.Join(bed.Files, "export"), []byte(archive+"\n"), 0o600))
 	first.Run(t, "mkdir /root/git; base64 -d /srv/files/export | tar -C /root/git -x; controld init --from /root/git/export/site.yaml")
-	t.Log(first.Run(t, "controld status || true; controld config diff /root/git/export/site.yaml || echo exit $?", "exit 2"))
+	first.Await(t, "controld status || true", "waits for")
+	t.Log(first.Run(t, "controld config diff /root/git/export/site.yaml || echo exit $?", "exit 2"))
 	for _, h := range bed.Hosts() {
 		if h != first {
 			h.JoinPeer(t, first)
