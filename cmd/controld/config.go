@@ -58,7 +58,7 @@ the site, and says if a line in the file does not apply.`,
 	})
 	c.Flags().BoolVar(&defaults, "defaults", false, "print the built-in defaults and ignore the file")
 	c.Flags().BoolVar(&check, "check", false, "only validate the file: print nothing, and fail if it is invalid")
-	c.AddCommand(configExportCommand(), configDiffCommand(f), configApplyCommand(f), configSchemaCommand())
+	c.AddCommand(configExportCommand(f), configDiffCommand(f), configApplyCommand(f), configSchemaCommand())
 	return c
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sitefile"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -28,8 +30,12 @@ func configApplyCommand(global *flags) *cobra.Command {
 		Short: "Make the site equal to a site file",
 		Long: `Validate the whole file, show the plan, and apply it: first the settings, then
 DNS, address pools, the network, security, fencing and storage. A key that the
-file leaves out stays unchanged. A disk, a key or data is never removed because a
-line is missing. "-" is standard input.
+file leaves out stays unchanged, but a map or list that it has, such as dns.hosts
+or nodes.settings, is the whole value. A disk, a key or data is never removed
+because a line is missing. "-" is standard input.
+
+Without a terminal, a plan needs --yes if it removes an entry, or if it restarts
+a site of one or two peers, whose API is unavailable during each restart.
 
 Where a setting needs it, the peers restart one at a time. If one does not serve
 with the new value, the old value returns and the command fails with the reason.
@@ -56,7 +62,7 @@ all changes are stored, but one of them could not be verified.`,
 			}
 			plan, err := checkedPlan(c, in, cfg.StateDir, timeout, nil)
 			if err != nil {
-				return err
+				return global.explainTestRestore(err)
 			}
 			if proceed, err := confirmPlan(c, plan); !proceed {
 				return err
@@ -75,6 +81,21 @@ all changes are stored, but one of them could not be verified.`,
 	c.Flags().DurationVar(&timeout, "wait", defaultApplyTimeout, "how long to wait for the peers and the operations")
 	cli.AliasFlag(c, "timeout", "wait")
 	return c
+}
+
+// explainTestRestore replaces the error of a daemon that lacks the site's routes because it runs a test restore.
+func (f *flags) explainTestRestore(err error) error {
+	if !errors.Is(err, hostapi.ErrUnsupported) {
+		return err
+	}
+	cfg, loadErr := f.load()
+	if loadErr != nil {
+		return err
+	}
+	if id, idErr := peer.ReadIdentity(cfg.StateDir); idErr != nil || !id.Alone {
+		return err
+	}
+	return errors.New("this host runs a test restore (--alone), which uses only its own controld.yaml: edit that file and restart controld, or run this command on a peer of the site")
 }
 
 // checkedPlan compares the site with a file, and validates every change by a dry run.
@@ -104,8 +125,13 @@ func confirmPlan(c *cobra.Command, plan *sitefile.Plan) (proceed bool, err error
 		shown = true
 		return cli.PrintPreview(c, outcome, plan.Print)
 	}
+	question := cli.Plan{Preview: preview}
+	if disruptions := plan.Disruptions(); len(disruptions) > 0 {
+		question.Unattended = cli.Refuse("nothing was changed, because the plan needs a confirmation:\n" +
+			strings.Join(disruptions, "\n") + "\nSee the plan with --dry-run, and add --yes to apply it")
+	}
 	if outcome.Changed || cli.DryRun(c) {
-		if proceed, err := cli.Confirm(c, cli.Plan{Preview: preview}); !proceed || shown {
+		if proceed, err := cli.Confirm(c, question); !proceed || shown {
 			return proceed, err
 		}
 	}

@@ -25,7 +25,8 @@ func configDiffCommand(global *flags) *cobra.Command {
 shown. A key that the file leaves out is no difference. "-" is standard input.
 
 The exit code is 0 if the site matches the file, 2 if it differs, and 1 if the
-file is wrong or the site cannot be read.`,
+file is wrong or the site cannot be read. A peer or node that has refused the
+stored values, or has yet to apply them, is a difference unless it is down.`,
 		Example:           "  controld config diff site.yaml",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.Positional(cli.Files),
@@ -40,6 +41,9 @@ file is wrong or the site cannot be read.`,
 			}
 			plan, err := sitefile.Compare(c.Context(), admin, in, cfg.StateDir, nil)
 			if err != nil {
+				return global.explainTestRestore(err)
+			}
+			if err := plan.ReadRollout(c.Context()); err != nil {
 				return err
 			}
 			err = cli.Print(c, diffResult{Drift: plan.Drift(), Report: plan.Report}, func(w io.Writer) error {
@@ -52,6 +56,8 @@ file is wrong or the site cannot be read.`,
 			switch {
 			case err != nil || !plan.Drift():
 				return err
+			case len(plan.Differences) == 0 && len(plan.NotInEffect) > 0:
+				return cli.Exit(cli.ExitDegraded, errors.New("the site has stored the file's values, but not all hosts run with them: see `controld status`"))
 			case len(plan.Differences) == 0:
 				return cli.Exit(cli.ExitDegraded, errors.New("a part of the file waits for more hosts: `controld token` prints the join commands"))
 			}

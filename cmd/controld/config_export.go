@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/siteconfig/sitefile"
 )
 
-func configExportCommand() *cobra.Command {
+func configExportCommand(global *flags) *cobra.Command {
 	var dir string
 	var overwrite bool
 	c := cli.Exporting(&cobra.Command{
@@ -33,7 +33,7 @@ secrets/, and git ignores it, so keep a copy in a safe place.`,
 			}
 			exported, err := sitefile.Export(c.Context(), admin)
 			if err != nil {
-				return err
+				return global.explainTestRestore(err)
 			}
 			if dir != "" {
 				if err := exported.WriteDir(dir, overwrite); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
@@ -27,7 +28,7 @@ type newSite struct {
 }
 
 // readNewSite validates the whole file, and adds to the options what it says about the creation of the cluster.
-func readNewSite(c *cobra.Command, path string, o *enroll.InitOptions) (*newSite, error) {
+func readNewSite(c *cobra.Command, global *flags, path string, o *enroll.InitOptions) (*newSite, error) {
 	in, err := sitefile.Read(path, c.InOrStdin())
 	if err != nil {
 		return nil, err
@@ -38,10 +39,22 @@ func readNewSite(c *cobra.Command, path string, o *enroll.InitOptions) (*newSite
 		return nil, err
 	}
 	conflicts := takeCreationValues(desired.Sections, o)
-	if err := errors.Join(conflicts, checkNamedFiles(desired, *o)); err != nil {
+	if err := errors.Join(conflicts, checkHostFile(global, desired), checkNamedFiles(desired, *o)); err != nil {
 		return nil, desired.Locate(err)
 	}
 	return site, nil
+}
+
+// checkHostFile compares controld.yaml with the site file, unless the host is a peer, whose old lines have no effect.
+func checkHostFile(global *flags, desired *sitefile.Desired) error {
+	host, err := global.loadEffective()
+	if err != nil {
+		return err
+	}
+	if _, err := peer.ReadIdentity(host.Config.StateDir); errors.Is(err, peer.NoIdentity) {
+		return desired.CheckHostLines(global.config, host.Lines)
+	}
+	return nil
 }
 
 // takeCreationValues returns an error, which begins with the key, for each flag that contradicts the file.

@@ -57,7 +57,7 @@ func (f *clusterFlags) options(c *cobra.Command, global *flags) (o enroll.InitOp
 	if o.Config, err = global.load(); err != nil || !c.Flags().Changed("from") {
 		return o, nil, err
 	}
-	site, err = readNewSite(c, f.siteFile, &o)
+	site, err = readNewSite(c, global, f.siteFile, &o)
 	return o, site, err
 }
 

@@ -153,7 +153,7 @@ func (k *Coordinator) describeLosses(hosts []Host) (lines []string, _ error) {
 	}
 	if len(site.Settings.Only(siteconfig.NodesKey).Changed(nil)) > 0 {
 		lines = append(lines, "The section nodes of `controld config export` is only in the store. "+
-			"Write its values in each node's noded.yaml, and then run `controld config apply` on a file with `nodes: {}`.")
+			"Write its values in each node's noded.yaml, and then run `controld config apply` on a file with `nodes: {settings: {}, overrides: []}`.")
 	}
 	return lines, nil
 }

@@ -148,7 +148,7 @@ func TestRollback_RefusedIfItWouldLoseSettings(t *testing.T) {
 		"nothing has changed":      {from: oldVersion, upgraded: 3},
 		"keys only in the store":   {from: oldVersion, upgraded: 3, settings: fakeSiteSettings{notInFiles: notInB}, wantRefusal: []string{"on b", "authenticationConfig, backupS3", "export --dir"}},
 		"during the upgrade":       {from: oldVersion, upgraded: 2, settings: fakeSiteSettings{notInFiles: notInB}, wantRefusal: []string{"on b"}},
-		"node settings":            {from: "0.2.0", upgraded: 3, settings: fakeSiteSettings{site: nodeSettings}, wantRefusal: []string{"noded.yaml", "nodes: {}"}},
+		"node settings":            {from: "0.2.0", upgraded: 3, settings: fakeSiteSettings{site: nodeSettings}, wantRefusal: []string{"noded.yaml", "nodes: {settings: {}, overrides: []}"}},
 		"the peer has 0.2.0 again": {from: oldVersion, upgraded: 1, settings: fakeSiteSettings{notInFiles: notInB}},
 		"to a later release":       {from: "0.2.1", upgraded: 3, settings: fakeSiteSettings{notInFiles: notInB, site: nodeSettings}},
 	} {

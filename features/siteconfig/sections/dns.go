@@ -64,6 +64,10 @@ func (p *planner) planDNS(want *DNS) {
 	if planned.RemoveUpstreams || len(planned.RemoveStubs)+len(planned.RemoveHosts) > 0 {
 		step.Effects = "Pods may no longer resolve the names that the removed DNS settings cover."
 	}
+	if planned.RemoveUpstreams {
+		step.Removes = []string{"the upstream DNS servers"}
+	}
+	step.Removes = slices.Concat(step.Removes, prefixed("the stub domain ", planned.RemoveStubs), prefixed("the DNS host ", planned.RemoveHosts))
 	p.addRequest(step, func(ctx context.Context, out io.Writer) error {
 		have, err := hostapi.Call(ctx, p.admin, sitedns.SettingsRoute, hostapi.None{})
 		if err != nil {

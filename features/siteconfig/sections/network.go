@@ -100,6 +100,7 @@ func (p *planner) planAPINames(given []string) {
 	step := Step{Key: "network.apiNames", Description: fmt.Sprintf("change the API's extra names from %s to %s", list(p.have.APINames), list(want))}
 	if len(planned.Remove) > 0 {
 		step.Effects = "Clients will no longer be able to connect to the API as " + strings.Join(planned.Remove, " or ") + "."
+		step.Removes = prefixed("the API name ", planned.Remove)
 	}
 	p.addRequest(step, func(ctx context.Context, _ io.Writer) error {
 		facts, err := hostapi.Call(ctx, p.admin, FactsRoute, hostapi.None{})

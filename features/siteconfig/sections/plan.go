@@ -18,6 +18,8 @@ type Changes struct {
 	Waiting []string
 	// Notes describe what the site has and the file lacks, if a file never removes it. Each has the command that does.
 	Notes []string
+	// Warnings describe changes that are possible, but probably a mistake.
+	Warnings []string
 }
 
 // Drift reports whether the site differs from the file in a way that applying the file resolves.
@@ -31,6 +33,10 @@ type Step struct {
 	Description string
 	// Effects says in whole sentences what a disruptive step does.
 	Effects string
+	// Removes names the entries that the step removes.
+	Removes []string
+	// Restarts is set if the step restarts the peers.
+	Restarts bool
 	// Check is the dry run, as far as that is possible before the earlier steps have run. It may ask nodes. It is never nil.
 	Check func(ctx context.Context) error
 	// Run returns when the operation has finished or ctx has ended, and writes its progress to out. After an error that
@@ -64,6 +70,7 @@ func Plan(ctx context.Context, admin hostapi.Target, want Sections, dir string) 
 	if err := errors.Join(p.refusals...); err != nil {
 		return Changes{}, err
 	}
+	p.warnOfUsedAddresses(ctx, want.AddressPools)
 	return p.Changes, nil
 }
 
@@ -118,6 +125,13 @@ func list(values []string) string {
 		return None
 	}
 	return strings.Join(values, ", ")
+}
+
+func prefixed(prefix string, names []string) (all []string) {
+	for _, name := range names {
+		all = append(all, prefix+name)
+	}
+	return all
 }
 
 // differences describes the keys of a section that change.

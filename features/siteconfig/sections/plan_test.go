@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections/sectionstest"
@@ -185,6 +186,37 @@ func TestRemaining_YieldsToTheOperator(t *testing.T) {
 		got := sections.Deferred{FSID: c.fsid, Monitors: abc, Disks: disks}.Remaining(c.have)
 		if slices.Equal(got.Monitors, abc) != c.monitors || slices.Equal(got.Disks, disks) != c.disksRemains {
 			t.Errorf("%s: got %+v, want monitors=%t and disks=%t", name, got, c.monitors, c.disksRemains)
+		}
+	}
+}
+
+func TestPlan_WarnsOfAPoolWithUsedAddresses(t *testing.T) {
+	for addresses, want := range map[string]string{"192.0.2.8/29": "the virtual IP", "192.0.2.1": "peer a", "192.0.2.2-192.0.2.5": "node b", "192.0.2.100": ""} {
+		site := sectionstest.New()
+		site.Status = peer.Status{Peers: []peer.PeerStatus{{Name: "a", Address: "192.0.2.1:2380"}}, Nodes: []peer.NodeStatus{{Name: "b", Address: "192.0.2.2"}}}
+		got := strings.Join(mustApply(t, site, parse(t, "addressPools: {p: {addresses: ["+addresses+"]}}")).Warnings, "\n")
+		if (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", addresses, got, want)
+		}
+	}
+}
+
+func TestPlan_NamesTheEntriesThatItRemoves(t *testing.T) {
+	site := sectionstest.New()
+	for _, c := range []struct {
+		text string
+		want []string
+	}{
+		{text: "dns: {hosts: {a.example: [192.0.2.1]}, stubDomains: {s.example: [192.0.2.2]}}\nnetwork: {apiNames: [api.example]}"},
+		{text: "dns: {hosts: {b.example: [192.0.2.1]}}", want: []string{"the DNS host a.example"}},
+		{text: "dns: {stubDomains: {}}\nnetwork: {apiNames: []}", want: []string{"the stub domain s.example", "the API name api.example"}},
+	} {
+		var got []string
+		for _, step := range mustApply(t, site, parse(t, c.text)).Steps {
+			got = append(got, step.Removes...)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", c.text, got, c.want)
 		}
 	}
 }

@@ -33,6 +33,7 @@ func (p *planner) addRestart(s Step, send, await runFunc) {
 	if len(p.have.peersBehind())+len(p.have.security.Pending) > 0 {
 		s.Check = noCheck
 	}
+	s.Restarts = true
 	p.addRequest(s, send, await)
 }
 

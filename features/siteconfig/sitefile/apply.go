@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/peer"
@@ -35,8 +36,12 @@ func (p *Plan) Apply(ctx context.Context, out io.Writer) (Outcome, error) {
 	outcome := Outcome{Changed: len(p.Differences) > 0, Report: p.Report}
 	var change siteconfig.Change
 	// The request is sent even without a difference, because it clears the warning about a change that was taken back.
-	err := Retry(ctx, out, func() (err error) {
-		change, err = hostapi.Call(ctx, p.admin, siteconfig.ChangeRoute, p.desired.Settings)
+	err := Retry(ctx, out, func() error {
+		settings, err := p.settingsToStore(ctx)
+		if err != nil {
+			return err
+		}
+		change, err = hostapi.Call(ctx, p.admin, siteconfig.ChangeRoute, settings)
 		return p.desired.locateAnswer(err)
 	})
 	if err != nil {
@@ -65,7 +70,61 @@ func (p *Plan) Apply(ctx context.Context, out io.Writer) (Outcome, error) {
 			return outcome, errors.New(errors.Join(unverified...).Error()) // This is a failure, whatever else is unverified.
 		}
 	}
+	if err := p.verify(ctx, out); err != nil {
+		return outcome, err
+	}
 	return outcome, errors.Join(unverified...)
+}
+
+// settingsToStore reads again what the section nodes leaves out, because it may have changed while the plan was shown.
+func (p *Plan) settingsToStore(ctx context.Context) (siteconfig.Settings, error) {
+	if _, hasNodes := p.desired.Settings[siteconfig.NodesKey]; !hasNodes {
+		return p.desired.Settings, nil
+	}
+	site, err := readSite(ctx, p.admin)
+	if err != nil {
+		return nil, err
+	}
+	return p.desired.settingsFor(site.Settings)
+}
+
+// verify fails if something else, such as an apply on another peer, has replaced values of the file.
+func (p *Plan) verify(ctx context.Context, out io.Writer) error {
+	var keys []string
+	err := Retry(ctx, out, func() (err error) {
+		keys, err = p.replacedKeys(ctx)
+		return err
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: read the settings again: %w: run `controld config diff`", sections.ErrUnverified, err)
+	case len(keys) > 0:
+		return fmt.Errorf("the site does not have the file's value of %s, because another change has replaced it during this command\n"+
+			"Run `controld config diff` to see the values, and repeat the command if the file is right", strings.Join(keys, ", "))
+	}
+	return nil
+}
+
+func (p *Plan) replacedKeys(ctx context.Context) ([]string, error) {
+	site, err := readSite(ctx, p.admin)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := p.desired.settingsFor(site.Settings)
+	if err != nil {
+		return nil, err
+	}
+	keys := site.Settings.Changed(site.Settings.With(settings))
+	if len(p.steps) == 0 {
+		return keys, nil
+	}
+	// The other sections are operations, during which the daemon refuses a second one.
+	want := p.desired.Sections
+	changes, err := sections.Plan(ctx, p.admin, sections.Sections{DNS: want.DNS, AddressPools: want.AddressPools, Fencing: want.Fencing}, p.desired.input.Dir)
+	for _, step := range changes.Steps {
+		keys = append(keys, step.Key)
+	}
+	return keys, err
 }
 
 // nodePatience is how long the wait continues while no further node answers. It covers a node's random delay, a restart
@@ -108,8 +167,12 @@ func awaitNodes(ctx context.Context, admin hostapi.Target, out io.Writer) error 
 // awaitPeers returns when every peer has applied a generation of the settings, except those that it returns.
 func awaitPeers(ctx context.Context, admin hostapi.Target, generation int64, out io.Writer) (unreachable []string, _ error) {
 	w := newWaiter(out)
+	var reasons []string // They are from the last answer, because the last poll may get none.
 	for {
 		progress, err := readProgress(ctx, admin)
+		if err == nil {
+			reasons = peerReasons(progress)
+		}
 		if f := progress.Failure; f != nil && f.Generation > generation {
 			return nil, fmt.Errorf("the change of %s was taken back, because the peer %s did not serve with it: %s\nCorrect the file, and apply it again",
 				strings.Join(f.Keys, ", "), f.Peer, f.Reason)
@@ -118,20 +181,30 @@ func awaitPeers(ctx context.Context, admin hostapi.Target, generation int64, out
 		switch {
 		case err != nil && ctx.Err() != nil:
 			pending = w.state
-		case errors.Is(err, peer.ErrNotRunning):
-			pending = "controld on this host to start"
 		case err != nil:
-			pending = "an answer from controld: " + err.Error()
+			pending = awaitedAfter(err)
 		case progress.Generation < generation:
 			pending = "this peer to see the change"
 		case pending == "":
 			return unreachable, nil
 		}
 		if !w.pause(ctx, pending) {
-			return nil, fmt.Errorf("stopped waiting for %s: %w\nThe settings are stored, and the peers continue to apply them. Repeat the command to wait for them, and to apply the rest of the file",
-				cmp.Or(pending, "the peers"), context.Cause(ctx))
+			return nil, fmt.Errorf("stopped waiting for %s: %w\n%sThe settings are stored, and the peers continue to apply them. Repeat the command to wait for them, and to apply the rest of the file",
+				cmp.Or(pending, "the peers"), context.Cause(ctx), strings.Join(reasons, ""))
 		}
 	}
+}
+
+// peerReasons returns a line for each reason why a peer has not applied the settings.
+func peerReasons(progress siteconfig.Progress) (lines []string) {
+	for _, p := range progress.Peers {
+		for _, reason := range []string{p.Problem, p.Waiting} {
+			if reason != "" && !p.Applied {
+				lines = append(lines, fmt.Sprintf("  peer %s: %s\n", p.Name, reason))
+			}
+		}
+	}
+	return lines
 }
 
 // pollTimeout keeps a request that a lost leader never answers from using up the time.
@@ -169,7 +242,13 @@ func Retry(ctx context.Context, out io.Writer, call func() error) error {
 		err := call()
 		status, isAnswer := errors.AsType[*hostapi.StatusError](err)
 		isUnavailable := isAnswer && status.Code == http.StatusServiceUnavailable
-		if !isAway(err) && !isUnavailable || !w.pause(ctx, "an answer from controld: "+err.Error()) {
+		switch {
+		case !isAway(err) && !isUnavailable:
+			return err
+		case w.pause(ctx, awaitedAfter(err)):
+		case isCutOff(err):
+			return errors.New("controld on this host is restarting: see `controld status`, and repeat the command")
+		default:
 			return err
 		}
 	}
@@ -178,7 +257,23 @@ func Retry(ctx context.Context, out io.Writer, call func() error) error {
 // isAway reports whether a request got no complete answer.
 func isAway(err error) bool {
 	_, hasNoResponse := errors.AsType[*url.Error](err)
-	return hasNoResponse || errors.Is(err, peer.ErrNotRunning) || errors.Is(err, io.ErrUnexpectedEOF)
+	return hasNoResponse || errors.Is(err, peer.ErrNotRunning) || isCutOff(err)
+}
+
+// isCutOff reports whether the daemon has closed the connection during a request, as it does when it restarts.
+func isCutOff(err error) bool {
+	return slices.ContainsFunc([]error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE}, func(target error) bool { return errors.Is(err, target) })
+}
+
+// awaitedAfter says what a command waits for after a request has failed.
+func awaitedAfter(err error) string {
+	switch {
+	case errors.Is(err, peer.ErrNotRunning):
+		return "controld on this host to start"
+	case isCutOff(err):
+		return "controld on this host, which is restarting"
+	}
+	return "an answer from controld: " + err.Error()
 }
 
 // waiter paces polls: quickly at first, when a live change takes effect, and then more slowly.

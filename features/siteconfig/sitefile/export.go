@@ -61,7 +61,8 @@ func render(site siteconfig.Site, current sections.Sections) (Exported, error) {
 	if len(site.Disagreements) > 0 {
 		return Exported{}, disagreementError(site.Disagreements)
 	}
-	if _, err := nodesettings.Decode(site.Settings.Get(siteconfig.NodesKey).Value); err != nil {
+	stored := site.Settings.Get(siteconfig.NodesKey).Value
+	if _, err := nodesettings.Decode(stored); err != nil {
 		return Exported{}, fmt.Errorf("this release cannot read the site's section nodes: export on an upgraded peer: %w", err)
 	}
 	head, err := json.Marshal(File{Format: Format, Sections: current})
@@ -73,6 +74,11 @@ func render(site siteconfig.Site, current sections.Sections) (Exported, error) {
 	files := map[string][]byte{}
 	for _, key := range settingKeys() {
 		setting := site.Settings.Get(key)
+		if key == siteconfig.NodesKey {
+			if setting.Value, err = exportNodes(stored); err != nil {
+				return Exported{}, err
+			}
+		}
 		document = fmt.Appendf(document, ",%q:%s", key, setting.Value)
 		for name, file := range setting.Files {
 			files[name] = file.Content

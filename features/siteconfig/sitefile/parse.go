@@ -96,8 +96,11 @@ func (in Input) Parse(stateDir string, stored siteconfig.Settings) (*Desired, er
 	}
 	var file File
 	var keys []string
-	var mistakes yamlfile.Mistakes
+	mistakes := in.checkNumbers()
 	for _, key := range slices.Sorted(maps.Keys(document.Values)) {
+		if slices.ContainsFunc(mistakes, func(m yamlfile.Mistake) bool { return m.Section == key }) {
+			continue
+		}
 		if err := file.decode(key, document.Values[key]); err != nil {
 			mistakes = append(mistakes, document.Locate(err)...)
 			continue
@@ -107,7 +110,7 @@ func (in Input) Parse(stateDir string, stored siteconfig.Settings) (*Desired, er
 	d.Sections = file.Sections
 	source := siteconfig.Source{Dir: in.Dir, StateDir: stateDir, Stored: stored, OnStored: func(name string) { d.fromSite = append(d.fromSite, name) }}
 	d.Settings, err = file.capture(keys, source)
-	mistakes = slices.Concat(mistakes, document.Locate(err), document.Locate(d.Sections.Validate()))
+	mistakes = slices.Concat(mistakes, document.Locate(err), document.Locate(d.keepOmittedNodeKeys(stored)), document.Locate(d.Sections.Validate()))
 	if mistakes = d.appendInvalidValues(mistakes, stored); len(mistakes) > 0 {
 		return nil, mistakes
 	}
@@ -128,6 +131,20 @@ func (in Input) ParseForNewSite(stateDir string) (*Desired, error) {
 		return nil, d.Locate(fmt.Errorf("storage.externalCeph.keyring: %w", err))
 	}
 	return d, nil
+}
+
+// CheckHostLines refuses the lines of a controld.yaml that the file contradicts. A new site starts with those lines,
+// and may then never get far enough to apply the file.
+func (d *Desired) CheckHostLines(path string, lines siteconfig.Lines) error {
+	own := lines.Settings()
+	wanted := own.With(d.Settings)
+	var errs []error
+	for _, key := range own.Changed(wanted) {
+		if _, isWritten := own[key]; isWritten {
+			errs = append(errs, fmt.Errorf("%s: the file gives %s, but %s has %s: remove the key from %[3]s, or change the file", key, wanted.Get(key), path, own[key]))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 func checkFormat(value json.RawMessage) error {
@@ -181,7 +198,7 @@ func captureNodes(nodes nodesettings.Site) (siteconfig.Setting, error) {
 	if err != nil {
 		return siteconfig.Setting{}, fmt.Errorf("%s: %w", siteconfig.NodesKey, err)
 	}
-	return siteconfig.Setting{Value: value}, nodesettings.Check(value)
+	return siteconfig.Setting{Value: value}, nil
 }
 
 // appendInvalidValues repeats the validation, which stops at its first error, without each key that has failed.

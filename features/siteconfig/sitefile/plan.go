@@ -12,8 +12,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
 	"github.com/tripod-cluster/tripod/features/siteconfig/sections"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -26,12 +28,31 @@ type Report struct {
 	RestartKeys []string `json:"restartKeys,omitempty"`
 	// Waiting says what follows when more hosts have joined.
 	Waiting []string `json:"waiting,omitempty"`
+	// Removals are the entries that the site has, and that a map or list of the file lacks.
+	Removals []string `json:"removals,omitempty"`
+	// APIOutage is set if the peers restart, and are too few to keep the API available.
+	APIOutage bool `json:"apiOutage,omitempty"`
+	// NotInEffect says which hosts do not run with the stored values. Only ReadRollout sets it.
+	NotInEffect []string `json:"notInEffect,omitempty"`
+	// Warnings describe changes that are probably a mistake.
+	Warnings []string `json:"warnings,omitempty"`
 	// Notes are no drift.
 	Notes []string `json:"notes,omitempty"`
 }
 
 // Drift reports whether the site differs from the file.
-func (r Report) Drift() bool { return len(r.Differences)+len(r.Waiting) > 0 }
+func (r Report) Drift() bool { return len(r.Differences)+len(r.Waiting)+len(r.NotInEffect) > 0 }
+
+// Disruptions says in whole sentences why the plan needs a confirmation even without a terminal.
+func (r Report) Disruptions() (sentences []string) {
+	if len(r.Removals) > 0 {
+		sentences = append(sentences, "The file removes "+strings.Join(r.Removals, ", ")+".")
+	}
+	if r.APIOutage {
+		sentences = append(sentences, "The API is unavailable during each restart, because the site has fewer than three peers.")
+	}
+	return sentences
+}
 
 // Print writes the report as text.
 func (r Report) Print(w io.Writer) error {
@@ -44,6 +65,15 @@ func (r Report) Print(w io.Writer) error {
 	}
 	if len(r.RestartKeys) > 0 {
 		fmt.Fprintf(&text, "The peers restart one at a time for %s. If one does not serve, the old values return.\n", strings.Join(r.RestartKeys, ", "))
+	}
+	for _, line := range r.Disruptions() {
+		fmt.Fprintln(&text, line)
+	}
+	for _, line := range r.Warnings {
+		fmt.Fprintf(&text, "warning: %s\n", line)
+	}
+	for _, line := range r.NotInEffect {
+		fmt.Fprintf(&text, "not in effect: %s\n", line)
 	}
 	for _, line := range r.Waiting {
 		fmt.Fprintf(&text, "waiting: %s\n", line)
@@ -85,7 +115,9 @@ func Compare(ctx context.Context, admin hostapi.Target, in Input, stateDir strin
 	p := &Plan{Report: desired.compareSettings(site), admin: admin, desired: desired, steps: changes.Steps}
 	for _, step := range changes.Steps {
 		p.Differences = append(p.Differences, Difference{Key: step.Key, Description: step.Description, Detail: step.Effects})
+		p.Removals = append(p.Removals, step.Removes...)
 	}
+	p.Warnings = changes.Warnings
 	p.Waiting, p.Notes = changes.Waiting, append(p.Notes, changes.Notes...)
 	return p, nil
 }
@@ -93,6 +125,7 @@ func Compare(ctx context.Context, admin hostapi.Target, in Input, stateDir strin
 func (d *Desired) compareSettings(site siteconfig.Site) Report {
 	wanted := site.Settings.With(d.Settings)
 	r := Report{Differences: []Difference{}, RestartKeys: site.Settings.NeedRestart(wanted)}
+	r.Removals = removedNodeEntries(site.Settings.Get(siteconfig.NodesKey).Value, wanted.Get(siteconfig.NodesKey).Value)
 	changed := site.Settings.Changed(wanted)
 	var leftOut []string
 	for _, key := range settingKeys() {
@@ -144,11 +177,61 @@ func (p *Plan) Check(ctx context.Context) error {
 		})
 	}
 	err := errors.Join(group.Wait(), errors.Join(errs...))
+	if err == nil && p.restartsPeers() {
+		progress, err := readProgress(ctx, p.admin)
+		p.noteOutage(progress)
+		return err
+	}
 	if err == nil || isAway(err) {
 		return err
 	}
 	// A refusal has the same status as a missing quorum. Without the status, Retry takes it as final.
 	return p.desired.Locate(errors.New(err.Error()))
+}
+
+func (p *Plan) restartsPeers() bool {
+	return len(p.RestartKeys) > 0 || slices.ContainsFunc(p.steps, func(s sections.Step) bool { return s.Restarts })
+}
+
+// peersForQuorum is the number of peers that keeps a quorum while one of them restarts.
+const peersForQuorum = 3
+
+func (p *Plan) noteOutage(progress siteconfig.Progress) {
+	p.APIOutage = p.restartsPeers() && len(progress.Peers) < peersForQuorum
+}
+
+// ReadRollout adds to the report the hosts that do not run with the stored values. Like Apply, it leaves out the nodes
+// if the file has no section for them.
+func (p *Plan) ReadRollout(ctx context.Context) error {
+	var peers siteconfig.Progress
+	var nodes nodesettings.Progress
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() (err error) {
+		peers, err = readProgress(ctx, p.admin)
+		return err
+	})
+	if _, hasNodes := p.desired.Settings[siteconfig.NodesKey]; hasNodes {
+		group.Go(func() (err error) {
+			nodes, err = hostapi.Call(ctx, p.admin, nodesettings.ProgressRoute, hostapi.None{})
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return fmt.Errorf("read whether the hosts run with the site's settings: %w", err)
+	}
+	p.noteOutage(peers)
+	pending, unreachable := pendingPeers(peers)
+	if pending != "" {
+		p.NotInEffect = append(p.NotInEffect, "these peers have yet to apply the stored settings, or to restart for them: "+pending)
+	}
+	p.NotInEffect = append(p.NotInEffect, health.Messages(nodesettings.Progress{Failed: nodes.Failed, Pending: nodes.Pending}.Warnings())...)
+	if len(unreachable) > 0 {
+		p.Notes = append(p.Notes, "these peers are unreachable, and apply the settings when they return: "+strings.Join(unreachable, ", "))
+	}
+	if len(nodes.Offline) > 0 {
+		p.Notes = append(p.Notes, "these nodes are not Ready, and apply their settings when they return: "+peer.SummarizeHosts(nodes.Offline))
+	}
+	return nil
 }
 
 // directoryTimeout limits the wait for a peer that is down, or whose mount hangs.

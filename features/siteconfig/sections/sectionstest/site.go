@@ -30,6 +30,7 @@ import (
 // Its fields may be used between requests.
 type Site struct {
 	Facts    sections.Facts
+	Status   peer.Status
 	Networks networks.Networks
 	Security security.Settings
 	Pools    map[string]sections.PoolState
@@ -122,6 +123,7 @@ func countDown(polls *int) []string {
 func (s *Site) routes() []hostapi.Handler {
 	return []hostapi.Handler{
 		get(sections.FactsRoute, func() sections.Facts { return s.Facts }),
+		get(peer.StatusRoute, func() peer.Status { return s.Status }),
 		get(sections.PoolsRoute, func() map[string]sections.PoolState { return s.Pools }),
 		get(sitedns.SettingsRoute, func() sitedns.Settings { return s.DNS }),
 		get(fencingapi.SettingsRoute, func() fencingapi.FencingRequest { return s.Fencing }),
