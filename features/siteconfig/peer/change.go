@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -93,10 +94,34 @@ func (m *Manager) check(before, after siteconfig.Settings) error {
 			return err
 		}
 	}
+	if slices.Contains(changed, "runtimeConfig") {
+		if err := checkRequiredAPIs(after); err != nil {
+			return err
+		}
+	}
 	if !slices.ContainsFunc(changed, siteconfig.IsReadAtStart) {
 		return nil
 	}
 	return m.withInstalled(after, m.deps.Check)
+}
+
+// stableAPI matches the names in runtimeConfig that cover a stable version, or one of its resources.
+var stableAPI = regexp.MustCompile(`^api/(all|ga)$|(^|/)v[0-9]+(/|$)`)
+
+// checkRequiredAPIs refuses to switch off a stable API. A peer would serve without it, so no trial would notice that the
+// scheduler, the controllers or the nodes wait for it.
+func checkRequiredAPIs(settings siteconfig.Settings) error {
+	values, err := settings.Values()
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(values.RuntimeConfig)) {
+		isSpare := name == "autoscaling/v1" || name == "api/all" && values.RuntimeConfig["api/ga"]
+		if !values.RuntimeConfig[name] && stableAPI.MatchString(name) && !isSpare {
+			return fmt.Errorf("runtimeConfig: %s cannot be switched off, because the scheduler, the controllers and the nodes need the stable APIs: withhold it with RBAC instead", name)
+		}
+	}
+	return nil
 }
 
 // withInstalled runs a check on a temporary copy of the settings' files. Its error names them as an export does.

@@ -303,3 +303,31 @@ func TestTrial_CoversAnUndecidedKeyAndAPeerWithAnEdit(t *testing.T) {
 		}
 	}
 }
+
+func TestChange_KeepsTheStableAPIs(t *testing.T) {
+	s := newSite(t, t)
+	h := s.add(nil)
+	s.startAll()
+	for value, wantRefused := range map[string]bool{
+		"{apps/v1: false}": true, "{v1: false}": true, "{autoscaling/v2: false}": true, "{api/ga: false}": true, "{api/all: false}": true,
+		"{api/all: false, api/ga: true}": false, "{api/beta: false}": false, "{resource.k8s.io/v1beta1: false}": false, "{apps/v1: true}": false,
+	} {
+		if _, err := h.process.change(hostapi.ServingDryRun(t.Context()), s.settingsOf("runtimeConfig: "+value)); (err != nil) != wantRefused {
+			t.Errorf("%s: got %v, want a refusal: %v", value, err, wantRefused)
+		}
+	}
+}
+
+func TestRestart_NamesThePeerThatItWaitsFor(t *testing.T) {
+	s := newSite(t, t)
+	h, _, down := s.add(nil), s.add(nil), s.add(nil)
+	s.startAll()
+	down.process = nil
+	_, err := h.process.change(t.Context(), s.settingsOf("maxRequestsInFlight: 100"))
+	must(t, err)
+	h.step()
+	progress, err := h.process.progress(t.Context())
+	if must(t, err); !strings.Contains(progress.Peers[0].Waiting, down.id.Name) || len(h.starts) != 1 {
+		t.Errorf("got %+v after %d starts, want it to wait for the peer that is down", progress.Peers[0], len(h.starts))
+	}
+}

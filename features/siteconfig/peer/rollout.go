@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/operation"
@@ -169,8 +170,8 @@ func (r *restarter) reasonToWait(ctx context.Context, record siteconfig.Record, 
 	if record.RestartedByHand && time.Since(r.outdatedSince) < timeForRestartsByHand {
 		return "it restarts within a minute, unless it is restarted by hand"
 	}
-	if name := r.startingPeer(ctx, record, reports); name != "" {
-		return "it restarts when peer " + name + " serves"
+	if reason := r.reasonAmongPeers(ctx, record, reports); reason != "" {
+		return reason
 	}
 	// An adoption and the return to previous values are never refused, so they can meet another operation.
 	others, _ := r.deps.Operations.List(ctx, operation.Reconfigure.Rule().RefusedBy()...) // The disruption lock still applies.
@@ -182,18 +183,38 @@ func (r *restarter) reasonToWait(ctx context.Context, record siteconfig.Record, 
 	return ""
 }
 
-// startingPeer returns another peer that answers but has not reported on the trial. It may be trying the new values
-// without the disruption lock, because it was down when they were set.
-func (m *Manager) startingPeer(ctx context.Context, record siteconfig.Record, reports map[string]siteconfig.Report) (name string) {
-	if len(record.Previous) == 0 {
-		return ""
-	}
+// reasonAmongPeers says why the other peers cannot spare this one now.
+func (m *Manager) reasonAmongPeers(ctx context.Context, record siteconfig.Record, reports map[string]siteconfig.Report) string {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
+	var peers []operation.Peer
+	starting := ""
 	for _, p := range m.deps.Raft.Status(ctx).Peers {
-		if id := p.Member.ID.String(); id != m.id.ID && p.Reachable && reports[id].Generation < record.Generation {
-			return p.Member.Name
+		id := p.Member.ID.String()
+		if id != m.id.ID && reports[id].Restarting {
+			return "" // The disruption lock orders the restarts.
 		}
+		// A peer that was down when the values were set tries them without that lock.
+		if id != m.id.ID && p.Reachable && len(record.Previous) > 0 && reports[id].Generation < record.Generation {
+			starting = p.Member.Name
+		}
+		peers = append(peers, operations.PeerHealth(p))
+	}
+	if err := operation.MayStop(m.id.Name, operation.Restart, peers); err != nil {
+		var down []string
+		for _, p := range peers {
+			if p.Problem != "" {
+				down = append(down, "peer "+p.Name+" "+p.Problem)
+			}
+		}
+		return fmt.Sprintf("%s; %v", strings.Join(down, ", "), err)
+	}
+	if starting != "" {
+		return "it restarts after peer " + starting + " has seen the change"
+	}
+	// Two peers cannot restart without an outage, and a replacement is about to bring the third.
+	if replacing, _ := m.deps.Operations.List(ctx, operation.HostReplacement); len(peers) == 2 && len(replacing) > 0 {
+		return "it restarts when the replacement of the lost peer has joined"
 	}
 	return ""
 }
