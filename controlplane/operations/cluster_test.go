@@ -27,10 +27,13 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
+	"github.com/tripod-cluster/tripod/controlplane/secretstore"
 	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/features/backup/peer/coordinator"
 	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
@@ -45,6 +48,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
 	"github.com/tripod-cluster/tripod/features/security/peer/hardening"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
+	siteconfigpeer "github.com/tripod-cluster/tripod/features/siteconfig/peer"
 	"github.com/tripod-cluster/tripod/features/supply"
 	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/features/upgrade/minorupgrade"
@@ -154,6 +158,7 @@ func newCluster(t *testing.T) *cluster {
 		values[security.PeerReportsPrefix+id.String()] = map[string]any{"format": security.Format, "version": kubeversion.Built.String()}
 		values["/tripod/kubernetes/peers/"+id.String()] = map[string]kubeversion.Minor{"minor": kubeversion.Built - 1}
 	}
+	values[siteconfig.RecordKey] = siteconfig.Record{Format: siteconfig.Format, Generation: 1}
 	values[clusterversion.Key] = clusterversion.Record{Minor: kubeversion.Built - 1}
 	must(t, c.records.Write(t.Context(), values))
 	c.addNodes(t)
@@ -218,7 +223,8 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 	must(t, err)
 	moves := &readdresspeer.Service{
 		Operations: registry, State: p.addresses, Raft: c, Records: c.records, ListHosts: c.listHosts, APINames: host.PKI.APINames,
-		API: func() (dynamic.Interface, error) { return nil, errors.New("no API server") },
+		Config: (&feature.Peer{}).CurrentConfig,
+		API:    func() (dynamic.Interface, error) { return nil, errors.New("no API server") },
 	}
 	nodePower := &nodepower.Manager{Operations: registry, Hosts: c.powerHosts}
 	site := poweroff.New(poweroff.Config{
@@ -234,7 +240,9 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 	})
 	p.backups = coordinator.Runs{Records: c.records, Operations: registry, ClusterID: c.ClusterID, Destination: func() string { return "disk" }}
 	p.storage = cephpeer.ChangeStore{Records: c.records, Operations: registry, ClusterID: c.ClusterID, UpgradePlan: p.upgrades.PlanVersion}
+	siteSettings := newSiteSettings(t, p, id, dir)
 	registry.Sources = map[operation.Kind]operations.Source{
+		operation.Reconfigure:   siteSettings.Operations[operation.Reconfigure],
 		operation.StorageChange: p.storage.Unfinished,
 		operation.MinorUpgrade:  minor.Unfinished,
 		operation.Upgrade:       p.upgrades.Unfinished,
@@ -249,6 +257,19 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 		operation.Backup:        p.backups.Source(operation.Backup),
 		operation.BackupVerify:  p.backups.Source(operation.BackupVerify),
 	}
-	p.admin = hostapi.NewMux(hostapi.AdminSocket, slices.Concat(cas.Routes(), p.networks.Routes(), settings.Routes(), moves.Routes(), nodePower.Routes(), site.Routes(), minor.Feature().Routes))
+	p.admin = hostapi.NewMux(hostapi.AdminSocket, slices.Concat(cas.Routes(), p.networks.Routes(), settings.Routes(), moves.Routes(), nodePower.Routes(), site.Routes(), minor.Feature().Routes, siteSettings.Routes))
 	c.peers = append(c.peers, p)
+}
+
+func newSiteSettings(t *testing.T, p *testPeer, id peer.Identity, dir string) feature.Feature {
+	config := peer.Default()
+	config.StateDir = dir
+	m, err := siteconfigpeer.Open(siteconfig.HostFileOf(config), "", id, discard)
+	must(t, err)
+	accept := func(peer.Config) error { return nil }
+	m.Connect(siteconfigpeer.Dependencies{
+		Secrets: &secretstore.Store{Records: p.records, Keyring: p.keys.Keyring}, Raft: p.cluster, Operations: p.registry,
+		Live: feature.NewLiveConfig(config), Check: accept, CheckIgnored: accept,
+	})
+	return m.Feature()
 }

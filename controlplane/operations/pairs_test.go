@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
@@ -59,6 +60,7 @@ var starters = map[operation.Kind]starter{
 	operation.PeerPower:     call(powerapi.RequestPowerRoute, powerapi.PowerRequest{Node: "c", Action: "off"}),
 	operation.CARotation:    call(securityapi.RotateCAsRoute, securityapi.RotationQuery{}),
 	operation.Poweroff:      call(powerapi.PoweroffRoute, powerapi.PoweroffRequest{Deadline: 10 * time.Minute}),
+	operation.Reconfigure:   call(siteconfig.ChangeRoute, siteconfig.Settings{"maxRequestsInFlight": {Value: []byte("100")}}),
 	operation.Backup:        beginRun(operation.Backup),
 	operation.BackupVerify:  beginRun(operation.BackupVerify),
 	// A restore needs a destination too, so this only asks for its admission.

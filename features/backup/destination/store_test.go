@@ -79,7 +79,13 @@ func open(t *testing.T, c peer.Config) sitebackup.ObjectStore {
 }
 
 func remote(t *testing.T, local sitebackup.ObjectStore) sitebackup.ObjectStore {
-	server := httptest.NewTLSServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(func(context.Context, string) (sitebackup.ObjectStore, error) { return local, nil })))
+	directory := func(context.Context, string) (sitebackup.ObjectStore, error) {
+		if local == nil {
+			return nil, errors.New("the peer has another value of backupDirectory")
+		}
+		return local, nil
+	}
+	server := httptest.NewTLSServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(directory)))
 	t.Cleanup(server.Close)
 	return destination.Remote("peer", "", func() (hostapi.Target, error) {
 		return hostapi.Endpoint{Client: server.Client(), URL: server.URL}, nil
