@@ -26,7 +26,7 @@ func TestCopy(t *testing.T) {
 		login = newIssuer(t, bed)
 		setUpWithCommands(t, bed, login)
 		export, archive = bed.Host(2).Run(t, exportScript), bed.Host(2).Run(t, "tar -C /root -c export | base64")
-		t.Log(bed.Host(2).Run(t, "controld config diff /root/export/site.yaml; cat /root/export/site.yaml", "monitors", "enabled: true", "stub.example", "bucket: site"))
+		t.Log(bed.Host(2).Await(t, "controld config diff /root/export/site.yaml; cat /root/export/site.yaml", "monitors", "enabled: true", "stub.example", "bucket: site"))
 	}) {
 		return
 	}
