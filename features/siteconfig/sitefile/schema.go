@@ -46,14 +46,14 @@ func annotate(schema *jsonschema.Schema, t reflect.Type) {
 	if len(schema.Types) == 1 {
 		schema.Type, schema.Types = schema.Types[0], nil
 	}
-	switch kind := t.Kind(); {
-	case kind == reflect.Pointer:
+	switch t.Kind() {
+	case reflect.Pointer:
 		annotate(schema, t.Elem())
-	case kind == reflect.Slice:
+	case reflect.Slice:
 		annotate(schema.Items, t.Elem())
-	case kind == reflect.Map:
+	case reflect.Map:
 		annotate(schema.AdditionalProperties, t.Elem())
-	case kind == reflect.Struct:
+	case reflect.Struct:
 		for key, field := range yamlfile.Fields(t) {
 			property := schema.Properties[key]
 			annotate(property, field.Type)
