@@ -6,14 +6,14 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 var leadingZero = regexp.MustCompile(`^[-+]?0_*[0-9]`)
 
-// checkNumbers refuses a number with a leading zero, because YAML reads 010 as 8. yamlfile.ParseDocument must have
-// accepted the text.
+// checkNumbers refuses a number with a leading zero, because YAML reads 010 as 8.
 func (in Input) checkNumbers() (mistakes yamlfile.Mistakes) {
 	var visit func(node *yaml.Node, key, section string)
 	visit = func(node *yaml.Node, key, section string) {
@@ -34,8 +34,12 @@ func (in Input) checkNumbers() (mistakes yamlfile.Mistakes) {
 			}
 		}
 	}
+	text := textfile.Normalize(in.Text)
+	if err := inputlimit.File.CheckYAML(text); err != nil {
+		return yamlfile.Mistakes{{File: in.Name, Message: err.Error()}}
+	}
 	var root yaml.Node
-	if err := yaml.Unmarshal(textfile.Normalize(in.Text), &root); err != nil {
+	if err := yaml.Unmarshal(text, &root); err != nil {
 		return yamlfile.Mistakes{{File: in.Name, Message: err.Error()}}
 	}
 	visit(&root, "", "")
