@@ -24,6 +24,10 @@ type pendingEdits struct {
 	Mappings []addressmap.Mapping `json:"mappings"`
 	// Servers are the peer's new address and virtual IP.
 	Servers []netip.Addr `json:"servers"`
+	// Only 0.2.0 writes these. PoolMappings apply to loadBalancerAddresses only while it equals Pool, so that they are
+	// applied once.
+	Pool         []string             `json:"pool,omitempty"`
+	PoolMappings []addressmap.Mapping `json:"poolMappings,omitempty"`
 }
 
 func hasPendingEdits(stateDir string) bool {
@@ -37,7 +41,7 @@ func requestEdits(stateDir string, identity peer.Identity, mappings []addressmap
 	if err := readVersioned(path, &earlier); err != nil {
 		return err
 	}
-	edits := pendingEdits{Version: formatVersion, Mappings: appendOnce(earlier.Mappings, mappings)}
+	edits := pendingEdits{Version: formatVersion, Mappings: appendOnce(earlier.Mappings, mappings), Pool: earlier.Pool, PoolMappings: earlier.PoolMappings}
 	for _, text := range []string{identity.Address, identity.Cluster.VIP} {
 		if address, err := netip.ParseAddr(text); err == nil {
 			edits.Servers = append(edits.Servers, address)
@@ -55,7 +59,8 @@ func appendOnce(earlier, added []addressmap.Mapping) []addressmap.Mapping {
 }
 
 // UpdateFiles makes the edits to controld.yaml and the kubeconfigs that the daemon has requested, if there are any. It
-// leaves loadBalancerAddresses alone, because an edit of that line would set the pool.
+// leaves loadBalancerAddresses alone unless 0.2.0 has asked for that edit, because
+// an edit of that line would set the pool.
 func UpdateFiles(cfg peer.Config, configFile string, kubeconfigs ...string) error {
 	path := filepath.Join(cfg.StateDir, PendingEditsFile)
 	var edits pendingEdits
@@ -69,8 +74,17 @@ func UpdateFiles(cfg peer.Config, configFile string, kubeconfigs ...string) erro
 	resolve := func(value string) string {
 		return addressmap.Resolve(edits.Mappings, value, slices.Concat(own, edits.Servers))
 	}
+	translatePool := func(text string) string {
+		if slices.Equal(cfg.LoadBalancerAddresses, edits.Pool) {
+			for _, m := range edits.PoolMappings {
+				text = m.Translate(text)
+			}
+		}
+		return text
+	}
 	_, err = addressmap.EditFile(configFile, addressmap.Edits{
 		"advertiseAddress": resolve, "listenAddress": resolve, "peerListenAddress": resolve, "etcdListenAddress": resolve,
+		"loadBalancerAddresses": translatePool,
 	})
 	for _, file := range kubeconfigs {
 		_, editErr := addressmap.EditFile(file, addressmap.Edits{"clusters.cluster.server": edits.serverURL})
