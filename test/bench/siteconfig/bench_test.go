@@ -4,6 +4,7 @@ package siteconfig
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/api/nodefeed"
+	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/features/siteconfig/nodesettings"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 	"github.com/tripod-cluster/tripod/test/bench/figure"
@@ -37,6 +39,7 @@ func TestBench(t *testing.T) {
 	for _, size := range sizes {
 		must(t, nodes.Register(t.Context(), size))
 		must(t, nodes.Start(t.Context(), 0))
+		timeCommand(t, p, 0, "config", "apply", file.path, "--yes") // This waits until the new nodes have reported.
 		for _, m := range measurements(t, p, file) {
 			var times []time.Duration
 			for range runs {
@@ -125,7 +128,7 @@ func newNodes(t *testing.T, p *plane.Plane) *hollow.Cluster {
 
 // reportSettings returns the patch with which a node that no override selects reports that it has applied its values.
 func reportSettings(s nodefeed.Settings) []byte {
-	if s.Nodes == nil {
+	if s.Nodes == nil || s.Security == nil {
 		return nil
 	}
 	site, err := nodesettings.Decode(*s.Nodes)
@@ -133,7 +136,8 @@ func reportSettings(s nodefeed.Settings) []byte {
 		return nil // The command then names the silent nodes.
 	}
 	report := fmt.Sprintf(`{"digest":%q}`, site.Resolve(nil).Values.Digest())
-	return fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, nodesettings.ReportAnnotation, report)
+	hardened, _ := json.Marshal(security.NodeReport{Settings: s.Security.Settings}) // It has only text and numbers.
+	return fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q,%q:%q}}}`, nodesettings.ReportAnnotation, report, security.NodeAnnotation, hardened)
 }
 
 func must(t *testing.T, err error) {

@@ -26,16 +26,21 @@ func siteKeys(t *testing.T) map[string]any {
 	for i := range 200 {
 		fmt.Fprintf(&policy, "- level: Request\n  namespaces: [team-%d]\n  verbs: [create, update, patch, delete]\n  resources: [{group: apps}]\n", i)
 	}
-	podSecurity := write("pod-security.yaml", `{apiVersion: pod-security.admission.config.k8s.io/v1, kind: PodSecurityConfiguration,
-  defaults: {enforce: baseline}, exemptions: {namespaces: [kube-system]}}`)
+	podSecurity := write("pod-security.yaml", `apiVersion: pod-security.admission.config.k8s.io/v1
+kind: PodSecurityConfiguration
+defaults: {enforce: baseline}
+exemptions: {namespaces: [kube-system]}`)
 	return map[string]any{
 		"auditPolicy": write("audit.yaml", policy.String()),
-		"authenticationConfig": write("authentication.yaml", `{apiVersion: apiserver.config.k8s.io/v1, kind: AuthenticationConfiguration,
-  anonymous: {enabled: true, conditions: [{path: /livez}, {path: /readyz}, {path: /healthz}]}}`),
-		"admissionConfig": write("admission.yaml", `{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration,
-  plugins: [{name: PodSecurity, path: "`+podSecurity+`"}]}`),
-		"schedulerConfig": write("scheduler.yaml", `{apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration,
-  profiles: [{schedulerName: default-scheduler}, {schedulerName: second}]}`),
+		"authenticationConfig": write("authentication.yaml", `apiVersion: apiserver.config.k8s.io/v1
+kind: AuthenticationConfiguration
+anonymous: {enabled: true, conditions: [{path: /livez}, {path: /readyz}, {path: /healthz}]}`),
+		"admissionConfig": write("admission.yaml", `apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins: [{name: PodSecurity, path: "`+podSecurity+`"}]`),
+		"schedulerConfig": write("scheduler.yaml", `apiVersion: kubescheduler.config.k8s.io/v1
+kind: KubeSchedulerConfiguration
+profiles: [{schedulerName: default-scheduler}, {schedulerName: second}]`),
 		"backupDirectory": map[string]string{"peer": "ours-1", "path": t.TempDir()},
 		"backupInterval":  "0s",
 		"snapshotKeep":    48,
