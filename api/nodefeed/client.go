@@ -46,7 +46,7 @@ func FetchSettings(ctx context.Context, api rest.Interface) (Settings, error) {
 		return Settings{}, err
 	case <-received:
 		cancel()
-		<-ended
+		_ = <-ended // It reports the cancellation.
 	}
 	settings, _ := r.Settings()
 	return settings, nil
