@@ -219,7 +219,7 @@ func (m *Manager) reasonAmongPeers(ctx context.Context, record siteconfig.Record
 	return ""
 }
 
-// endTrial keeps the new values for good once every peer that answers serves with them.
+// endTrial makes the new values permanent when every reachable peer serves with them.
 func (m *Manager) endTrial(ctx context.Context) (operations.Outcome, error) {
 	record, version, err := m.stored()
 	if err != nil || len(record.Previous) == 0 {

@@ -116,7 +116,7 @@ func (w *deferredWork) lead(ctx context.Context) error {
 	}
 }
 
-// advance drops what is done from the record, or else runs one step. It reads the record anew for each step, so that the
+// advance removes finished work from the record, or else runs one step. It rereads the record for each step, so that the
 // operator can cancel the rest. A step is idempotent, so the next leader follows one that is under way.
 func (w *deferredWork) advance(ctx context.Context, retry *backoff) (idle bool, _ error) {
 	if err := w.records.ReadIndex(ctx); err != nil {
