@@ -257,3 +257,20 @@ func TestDraining_EstablishedConnectionOutlastsTheLimit(t *testing.T) {
 	maintain(t, b)
 	checkKernel(t, b, s)
 }
+
+// A failure of single Services would let a reload replace working rules with none.
+func TestSync_FailsAsAWholeWithoutTheScheduler(t *testing.T) {
+	service := numberedService(dataplane.IPv4, 1, 1)
+	working := startBackend(t, service)
+	next, err := New(Config{})
+	must(t, err)
+	defer func() { must(t, next.Close()) }()
+	for _, f := range next.families {
+		f.table.sched = "missing"
+	}
+	err = next.Sync(t.Context(), []*dataplane.Service{service})
+	if _, perService := errors.AsType[dataplane.ServiceErrors](err); !errors.Is(err, unix.ENOENT) || perService {
+		t.Errorf("got %v, want one error about the scheduler", err)
+	}
+	checkKernel(t, working, service)
+}

@@ -60,6 +60,8 @@ type table struct {
 	// drainChecks has the time of the next check for each server that may have draining destinations.
 	drainChecks map[serverKey]time.Time
 	now         func() time.Time
+	// hasScheduler is true once checkScheduler has succeeded.
+	hasScheduler bool
 }
 
 func (t *table) options(affinity uint32) serverOptions {
@@ -118,6 +120,24 @@ func (t *table) add(k serverKey, v *virtual) {
 	if len(v.draining) > 0 {
 		t.drainChecks[k] = time.Time{}
 	}
+}
+
+// checkScheduler fails if the kernel lacks the scheduler. Only the creation of a virtual server shows that, so it creates
+// one on an address that is reserved for documentation, and deletes it.
+func (t *table) checkScheduler() error {
+	if t.hasScheduler {
+		return nil
+	}
+	probe, options := serverKey{addr: netip.MustParseAddrPort("192.0.2.0:9"), proto: dataplane.TCP}, t.options(0)
+	_ = t.client.writeServer(cmdDeleteServer, probe, nil) // A crash may have left it.
+	if err := t.client.writeServer(cmdNewServer, probe, &options); err != nil {
+		return fmt.Errorf("use the IPVS scheduler %s: %w", t.sched, t.withModuleHint(err))
+	}
+	if err := t.client.writeServer(cmdDeleteServer, probe, nil); err != nil {
+		return fmt.Errorf("delete virtual server %s: %w", probe, err)
+	}
+	t.hasScheduler = true
+	return nil
 }
 
 // withModuleHint explains the error that the kernel returns for a scheduler that it does not have.

@@ -13,6 +13,9 @@ import (
 // Sync implements dataplane.Backend.
 func (b *Backend) Sync(ctx context.Context, all []*dataplane.Service) error {
 	defer b.counted()
+	if err := b.families[0].table.checkScheduler(); err != nil {
+		return err
+	}
 	b.keepSettings()
 	b.keepIdleTimeout()
 	var err error

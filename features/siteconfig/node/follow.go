@@ -211,7 +211,7 @@ func (f follower) reload(ctx context.Context, s state, t trial) error {
 		}
 		return f.commit(s.takenBack(err.Error()))
 	}
-	// A reload succeeds even if the kernel refuses each single Service, as it does without the module of an IPVS scheduler.
+	// A reload succeeds even if the kernel refuses each single Service.
 	after := f.FailingServices()
 	broken := without(slices.Sorted(maps.Keys(after)), slices.Collect(maps.Keys(before)))
 	if len(broken) == 0 {
