@@ -58,16 +58,18 @@ type Snapshot struct {
 // deleting a missing one. Errors carry a code (see CodeOf). Aborted means that an operation is in progress and the
 // caller should retry.
 type Backend interface {
+	Trash
+
 	// Pool returns the current status of the pool.
 	Pool(context.Context) Pool
-	// Keep performs maintenance: it repairs what a crash or another program left behind. It is called at startup and
-	// about once a minute.
+	// Keep performs maintenance: it repairs what a crash or another program left behind, and erases expired volumes in
+	// the trash. It is called at startup and about once a minute.
 	Keep(context.Context) error
 
 	Volumes() ([]Volume, error)
 	Volume(name string) (Volume, error)
 	Create(context.Context, VolumeSpec) (Volume, error)
-	// Delete deletes a volume. It fails if the volume is in use.
+	// Delete erases a volume. It fails if the volume is in use.
 	Delete(ctx context.Context, name string) error
 	// DeleteUntouched is like Delete, but fails with AlreadyExists if the volume may have been written to since its
 	// creation.

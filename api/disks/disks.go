@@ -7,9 +7,11 @@
 //
 // The control plane creates and deletes volumes through the node API, under Path:
 //
-//	GET  /disks/pools    Pools as JSON
-//	GET  /disks/volumes  Volumes as JSON, from the healthy pools
-//	POST /disks/METHOD   a CSI request as JSON (protojson)
+//	GET  /disks/pools         Pools as JSON
+//	GET  /disks/volumes       Volumes as JSON, from the healthy pools
+//	POST /disks/METHOD        a CSI request as JSON (protojson)
+//	GET  /disks/trash         TrashContents as JSON
+//	POST /disks/trash/ACTION  a TrashRequest as JSON
 //
 // METHOD is one of Methods, or DeleteUntouched. The response is the CSI response, or an Error if the HTTP status is 400
 // or higher.
@@ -100,7 +102,7 @@ type Pool struct {
 	Method    Method   `json:"method"`
 	Where     string   `json:"where,omitempty"` // the directory or volume group
 	Capacity  int64    `json:"capacity"`        // the sizes of all volumes plus Free
-	Free      int64    `json:"free"`            // available for new volumes and expansion
+	Free      int64    `json:"free"`            // available for new volumes and expansion, including the trash
 	Largest   int64    `json:"largest"`         // the maximum size of one new volume
 	Volumes   int      `json:"volumes"`
 	Snapshots bool     `json:"snapshots"`         // whether volumes can be snapshotted while in use

@@ -121,6 +121,10 @@ func (m *Manager) readDiskSpace(fs, dir string) []Reading {
 	block := uint64(st.Bsize)
 	left, all := st.Bavail*block, st.Blocks*block
 	all -= min(m.bytesReservedForVolumes(dir), all-min(left, all))
+	if trash := m.bytesInTrash(dir); trash > 0 {
+		m.reclaimTrash(fs+bytesAvailableSuffix, dir, left, all)
+		left, all = left+trash, max(all, left+trash)
+	}
 	out := []Reading{{Signal: fs + bytesAvailableSuffix, Resource: v1.ResourceEphemeralStorage, Dir: dir, Left: left, All: all}}
 	if st.Files > 0 { // some file systems do not count inodes
 		out = append(out, Reading{Signal: fs + inodesFreeSuffix, Resource: Inodes, Dir: dir, Left: st.Ffree, All: st.Files})

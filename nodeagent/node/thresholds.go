@@ -50,6 +50,16 @@ type Eviction struct {
 	// VolumeSpace, if set, returns the bytes of a directory's file system that are reserved for persistent volumes.
 	// Eviction cannot free them, so percentages refer to the remaining space.
 	VolumeSpace func(dir string) uint64
+	// Trash, if set, is the part of VolumeSpace that counts as available.
+	Trash Trash
+}
+
+// Trash is the disk space of deleted volumes.
+type Trash interface {
+	// TrashOn returns the bytes that can be freed on a directory's file system.
+	TrashOn(dir string) uint64
+	// ReclaimTrash frees space in the background until the file system has the given number of bytes available.
+	ReclaimTrash(dir string, available uint64)
 }
 
 // ParseThresholds parses quantities or percentages, as in kubelet's evictionHard. As in kubelet, 0 and 100% disable a

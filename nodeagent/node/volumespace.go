@@ -5,12 +5,37 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
+// The trash gives up space a little above a threshold, so that a disk whose threshold is 0 does not fill up either.
+const (
+	trashMarginDivisor = 100
+	maxTrashMargin     = 1 << 30
+)
+
 // bytesReservedForVolumes returns the bytes of dir's file system that are reserved for persistent volumes.
 func (m *Manager) bytesReservedForVolumes(dir string) uint64 {
 	if m.cfg.Eviction.VolumeSpace == nil {
 		return 0
 	}
 	return m.cfg.Eviction.VolumeSpace(dir)
+}
+
+// bytesInTrash returns the part of bytesReservedForVolumes that belongs to deleted volumes.
+func (m *Manager) bytesInTrash(dir string) uint64 {
+	if m.cfg.Eviction.Trash == nil {
+		return 0
+	}
+	return m.cfg.Eviction.Trash.TrashOn(dir)
+}
+
+// reclaimTrash keeps the space that is really available above the thresholds of a signal.
+func (m *Manager) reclaimTrash(signal, dir string, left, all uint64) {
+	threshold := m.cfg.EvictionHard.thresholdForCapacity(signal, all).absoluteAmount(all)
+	if soft := m.cfg.Eviction.Soft[signal]; soft.amount <= all {
+		threshold = max(threshold, soft.absoluteAmount(all))
+	}
+	if wanted := threshold + min(all/trashMarginDivisor, maxTrashMargin); left < wanted {
+		m.cfg.Eviction.Trash.ReclaimTrash(dir, wanted)
+	}
 }
 
 // advertisedAllocatable is Allocatable without the disk space that volumes have reserved, for the scheduler.
@@ -24,7 +49,8 @@ func (m *Manager) advertisedAllocatable() v1.ResourceList {
 		return out
 	}
 	all := uint64(size.Value())
-	rest := all - min(m.bytesReservedForVolumes(m.cfg.RootDir), all)
+	reserved := m.bytesReservedForVolumes(m.cfg.RootDir)
+	rest := all - min(reserved-min(m.bytesInTrash(m.cfg.RootDir), reserved), all)
 	if rest < all {
 		taken := all - rest + m.cfg.EvictionHard.Left("nodefs"+bytesAvailableSuffix, rest)
 		out[name] = less(m.ForPods()[name], *resource.NewQuantity(int64(taken), resource.BinarySI))

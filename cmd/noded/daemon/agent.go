@@ -16,7 +16,8 @@ import (
 func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.EvictionHard, _ = cfg.Thresholds() // checked when the file was read
 	c.Eviction, _ = cfg.Eviction()
-	c.Eviction.VolumeSpace = reservedVolumeBytesFunc(cfg)
+	reservations := volumeReservations(cfg)
+	c.Eviction.VolumeSpace, c.Eviction.Trash = reservations.On, reservations
 	c.SoftEvictionGrace = time.Duration(cfg.EvictionMaxPodGracePeriod) * time.Second
 	c.PodPIDs = int64(max(cfg.PodPidsLimit, 0))
 	c.ContainerLogMaxSize, _ = cfg.ContainerLogMaxBytes()

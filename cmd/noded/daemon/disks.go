@@ -49,9 +49,9 @@ func openStorage(cfg config.Config, node string, log *slog.Logger) storage {
 	return storage{pools: all, log: log, capture: capture.New(all, log), driver: driver.New(driver.Config{Node: node, Version: version.Get().GitVersion, Pools: all, Log: log})}
 }
 
-// reservedVolumeBytesFunc returns the function that tells the node agent how much of a file system the pools have reserved.
-func reservedVolumeBytesFunc(cfg config.Config) func(dir string) uint64 {
-	return pools.NewReservations(openStorage(cfg, "", slog.Default()).pools).On
+// volumeReservations tells the node agent how much of a file system the pools have reserved.
+func volumeReservations(cfg config.Config) *pools.Reservations {
+	return pools.NewReservations(openStorage(cfg, "", slog.Default()).pools, slog.Default())
 }
 
 // run serves the CSI driver on socket and maintains the pools until ctx is cancelled.
@@ -103,8 +103,8 @@ func nodeNameForReset(cfg config.Config) (string, error) {
 	return strings.ToLower(host), nil
 }
 
-// ResetStorage unmounts and releases all local volumes. With deleteVolumes, it also deletes the volumes and their
-// snapshots.
+// ResetStorage unmounts and releases all local volumes. With deleteVolumes, it also deletes the volumes, their
+// snapshots and the trash.
 func ResetStorage(ctx context.Context, cfg config.Config, deleteVolumes bool, out io.Writer) error {
 	name, err := nodeNameForReset(cfg)
 	if err != nil {
@@ -131,14 +131,19 @@ func ResetStorage(ctx context.Context, cfg config.Config, deleteVolumes bool, ou
 				errs = append(errs, b.Delete(ctx, v.Name))
 			}
 		}
+		trash, err := b.Trashed(ctx)
+		errs = append(errs, err)
 		if deleteVolumes {
+			for _, v := range trash {
+				errs = append(errs, b.Erase(ctx, v.Handle))
+			}
 			snapshots, err := b.Snapshots()
 			errs = append(errs, err)
 			for _, v := range snapshots {
 				errs = append(errs, b.Unsnap(ctx, v.Name))
 			}
-		} else if len(volumes) > 0 {
-			fmt.Fprintf(out, "pool %s keeps its %d volumes in %s; `noded reset --delete-volumes` deletes them\n", p.Name, len(volumes), p.Where)
+		} else if kept := len(volumes) + len(trash); kept > 0 {
+			fmt.Fprintf(out, "pool %s keeps its %d volumes in %s; `noded reset --delete-volumes` deletes them\n", p.Name, kept, p.Where)
 		}
 	}
 	return errors.Join(errs...)

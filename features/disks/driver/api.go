@@ -17,6 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/api/disks"
 )
 
+const maxRequestBytes = 1 << 20
+
 // jsonMethod implements one of disks.Methods with a JSON request and a JSON response.
 type jsonMethod func(context.Context, []byte) ([]byte, error)
 
@@ -111,6 +113,8 @@ func (d *Driver) Handler() http.Handler {
 		b, err := json.Marshal(d.Volumes())
 		writeResponse(w, b, err)
 	})
+	m.HandleFunc("GET "+disks.Path+"trash", d.serveTrashContents)
+	m.HandleFunc("POST "+disks.Path+"trash/{action}", d.serveTrashAction)
 	methods := d.jsonMethods()
 	m.HandleFunc("POST "+disks.Path+"{method}", func(w http.ResponseWriter, r *http.Request) {
 		call, ok := methods[r.PathValue("method")]
@@ -118,7 +122,7 @@ func (d *Driver) Handler() http.Handler {
 			writeResponse(w, nil, disks.Errorf(disks.Unimplemented, "unknown method %s: use one of %s", r.URL.Path, strings.Join(disks.Methods, ", ")))
 			return
 		}
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
 		if err != nil {
 			writeResponse(w, nil, disks.Errorf(disks.InvalidArgument, "read the request: %w", err))
 			return

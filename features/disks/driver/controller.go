@@ -143,6 +143,10 @@ func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (
 	if err != nil {
 		return nil, err
 	}
+	// After a restore of the cluster, a PVC can ask again for the volume that it had before it was deleted.
+	if _, err := existingVolume(ctx, b, disks.Handle(cmp.Or(pool, disks.DefaultPool), spec.Name)); err != nil && disks.CodeOf(err) != disks.NotFound {
+		return nil, err
+	}
 	if !want.rawBlock {
 		if spec.FSType, err = fsType(b, spec, cmp.Or(want.fsType, fs)); err != nil {
 			return nil, err
@@ -176,7 +180,7 @@ func fsType(b disks.Backend, spec disks.VolumeSpec, requested string) (string, e
 	return filesystem.Default(spec.Size), nil
 }
 
-// DeleteVolume deletes a volume. A malformed volume ID counts as already deleted.
+// DeleteVolume erases a volume, without the trash. A malformed volume ID counts as already deleted.
 func (d *Driver) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
 	return d.deleteVolumeWith(ctx, r, disks.Backend.Delete)
 }

@@ -11,10 +11,10 @@ import (
 // lookUpVolume looks up a volume that a pod needs, and its pool. It records the volume as missing if it does not exist or its
 // pool is no longer configured. A pool whose disk is unavailable reports that in its own status.
 func (d *Driver) lookUpVolume(ctx context.Context, handle string) (b disks.Backend, v disks.Volume, err error) {
-	b, name, err := d.resolveHandle(handle)
+	b, _, err = d.resolveHandle(handle)
 	missing := err != nil
 	if err == nil {
-		if v, err = b.Volume(name); disks.CodeOf(err) == disks.NotFound {
+		if v, err = existingVolume(ctx, b, handle); disks.CodeOf(err) == disks.NotFound {
 			missing, err = true, d.missingVolumeError(ctx, b, handle)
 		}
 	}

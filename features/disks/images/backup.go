@@ -116,8 +116,15 @@ func (c *backupCopy) reserveForData() (data int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if free := s.diskAvailable - s.reservationShortfall - s.bytesReservedForHost - p.backupBytes.Load() + c.reserved; data > free {
-		return 0, backuppool.NoSpaceError(p.cfg.Name, data, free)
+	freeIn := func(s poolSpace) int64 {
+		return s.diskAvailable - s.reservationShortfall - s.bytesReservedForHost - p.backupBytes.Load() + c.reserved
+	}
+	fits, err := p.makeRoom(s, func(s poolSpace) bool { return data <= freeIn(s) })
+	if err != nil {
+		return 0, err
+	}
+	if !fits {
+		return 0, backuppool.NoSpaceError(p.cfg.Name, data, freeIn(s.afterFreeing(s.trashBytes)))
 	}
 	c.setReserved(data)
 	return data, nil

@@ -34,10 +34,29 @@ func reserveBlocks(f *os.File, from, to int64) error {
 // poolSpace is the pool's usage and free space, in bytes.
 type poolSpace struct {
 	poolUsage
-	free, maxNewVolumeSize int64 // for new volumes
-	reservableBytes        int64 // for volumes that are not sparse; less than free in an overcommitted pool
-	diskAvailable          int64 // available on the file system
-	bytesReservedForHost   int64 // kept free for other users of the disk
+	free, maxNewVolumeSize  int64 // for new volumes, without erasing the trash
+	reservableBytes         int64 // for volumes that are not sparse; less than free in an overcommitted pool
+	diskSize, diskAvailable int64 // of the file system
+	bytesReservedForHost    int64 // kept free for other users of the disk
+	overcommitRatio         int64
+	isExt4                  bool
+}
+
+// afterFreeing returns the space when the trash has given up some bytes.
+func (s poolSpace) afterFreeing(bytes int64) poolSpace {
+	s.diskAvailable, s.trashBytes = s.diskAvailable+bytes, s.trashBytes-bytes
+	usable := max(s.diskAvailable-s.reservationShortfall-s.bytesReservedForHost, 0)
+	s.reservableBytes = max(usable-(s.sparseSizes-s.sparseAllocated), 0) / sizeUnit * sizeUnit
+	s.free = s.reservableBytes
+	if ratio := s.overcommitRatio; ratio > 1 {
+		s.reservableBytes = usable / sizeUnit * sizeUnit
+		s.free = max(min(ratio*(usable+s.sparseAllocated)-s.sparseSizes, ratio*usable), 0) / sizeUnit * sizeUnit
+	}
+	s.maxNewVolumeSize = s.free
+	if s.isExt4 {
+		s.maxNewVolumeSize = min(s.maxNewVolumeSize, ext4MaxFileSize)
+	}
+	return s
 }
 
 func (p *Pool) statfs() (st unix.Statfs_t, err error) {
@@ -68,6 +87,8 @@ type poolUsage struct {
 	// sparseSizes is the total size of the sparse files, and sparseAllocated is the space that their unshared blocks occupy.
 	sparseSizes, sparseAllocated int64
 	volumes, snapshots           int
+	// trashBytes is the space that deleted volumes occupy. The other fields leave them out.
+	trashBytes int64
 }
 
 // measureUsage returns the usage of the pool's files. It accounts for shared blocks only if withShared is set.
@@ -87,7 +108,8 @@ func (p *Pool) measureUsage(withShared bool) (u poolUsage, err error) {
 			}
 		}
 	}
-	return u, nil
+	u.trashBytes, err = p.measureTrash(withShared)
+	return u, err
 }
 
 // addFile counts one file. An empty kind stands for a file that is still being created.
@@ -127,15 +149,21 @@ func (u *poolUsage) addFile(kind, name string, withShared bool) error {
 	return nil
 }
 
-// Reserved returns the device number of the pool's file system, and how many bytes of it are reserved for
-// volumes and snapshots. It changes nothing on the disk.
-func (p *Pool) Reserved() (device uint64, bytes int64, err error) {
+// Reservation is a pool's share of a file system.
+type Reservation struct {
+	Device uint64
+	// Bytes are reserved for volumes and snapshots, and TrashBytes are occupied by deleted volumes.
+	Bytes, TrashBytes int64
+}
+
+// Reserved measures the pool's share of its file system. It changes nothing on the disk.
+func (p *Pool) Reserved() (Reservation, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(p.cfg.Dir, &st); err != nil {
-		return 0, 0, fmt.Errorf("pool %s: stat %s: %w", p.cfg.Name, p.cfg.Dir, err)
+		return Reservation{}, fmt.Errorf("pool %s: stat %s: %w", p.cfg.Name, p.cfg.Dir, err)
 	}
 	u, err := p.measureUsage(false)
-	return st.Dev, u.reserved, err
+	return Reservation{Device: st.Dev, Bytes: u.reserved, TrashBytes: u.trashBytes}, err
 }
 
 // computeSpace calculates the free space for volumes. It excludes the space kept for other users of the disk and the
@@ -149,19 +177,12 @@ func (p *Pool) computeSpace() (poolSpace, error) {
 	if err != nil {
 		return poolSpace{}, err
 	}
-	s := poolSpace{poolUsage: u, diskAvailable: int64(st.Bavail) * st.Bsize, bytesReservedForHost: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
-	usable := max(s.diskAvailable-u.reservationShortfall-s.bytesReservedForHost, 0)
-	s.reservableBytes = max(usable-(u.sparseSizes-u.sparseAllocated), 0) / sizeUnit * sizeUnit
-	s.free = s.reservableBytes
-	if ratio := int64(p.cfg.OvercommitRatio); p.allowsOvercommit() {
-		s.reservableBytes = usable / sizeUnit * sizeUnit
-		s.free = max(min(ratio*(usable+u.sparseAllocated)-u.sparseSizes, ratio*usable), 0) / sizeUnit * sizeUnit
+	s := poolSpace{
+		poolUsage: u, diskSize: int64(st.Blocks) * st.Bsize, diskAvailable: int64(st.Bavail) * st.Bsize,
+		overcommitRatio: int64(p.cfg.OvercommitRatio), isExt4: st.Type == unix.EXT4_SUPER_MAGIC,
 	}
-	s.maxNewVolumeSize = s.free
-	if st.Type == unix.EXT4_SUPER_MAGIC {
-		s.maxNewVolumeSize = min(s.maxNewVolumeSize, ext4MaxFileSize)
-	}
-	return s, nil
+	s.bytesReservedForHost = p.cfg.Spare(s.diskSize)
+	return s.afterFreeing(0), nil
 }
 
 // spaceWarning explains why writes to volumes that are not full can fail. It returns "" if they cannot.
@@ -194,6 +215,7 @@ func (p *Pool) Pool(context.Context) disks.Pool {
 		out.Message = err.Error()
 		return out
 	}
+	s = s.afterFreeing(s.trashBytes)
 	out.Method, out.FSTypes, out.Volumes = disks.Image, filesystem.Types(), s.volumes
 	out.Capacity, out.Free, out.Largest = s.totalFileSize+s.free, s.free, s.maxNewVolumeSize
 	out.SnapshotCount, out.Message = s.snapshots, p.spaceWarning(s)

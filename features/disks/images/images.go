@@ -6,6 +6,7 @@
 //	volumes/NAME/disk         the image file
 //	volumes/NAME/volume.json  the volume's metadata
 //	snapshots/NAME/…          the same files for a snapshot
+//	trash/NAME/…              the same files for a deleted volume
 //	.new-…, .gone-…           being created or deleted; Keep removes those left by a crash
 //
 // A volume is created and deleted by renaming its directory, so a power failure leaves it either complete or absent.
@@ -62,6 +63,7 @@ type Pool struct {
 	backupBytes      atomic.Int64 // promised to the copies of backups, and not yet allocated
 	runningCopies    runningCopies
 	snapshotUnsharer snapshotUnsharer
+	trashExpiry      disks.TrashExpiry
 
 	mu               sync.Mutex
 	lastProbedPoolID string // the ID of the pool that was last probed
@@ -179,7 +181,7 @@ func (p *Pool) testFeatures() (probeErr, reflinkErr error) {
 	if err := loop.Available(); err != nil {
 		return err, nil
 	}
-	for _, d := range []string{"volumes", "snapshots"} {
+	for _, d := range []string{"volumes", "snapshots", trashDir} {
 		if err := os.Mkdir(p.path(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err, nil
 		}

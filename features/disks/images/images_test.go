@@ -304,7 +304,7 @@ func TestMaintenance_RemovesOnlyTemporaryFiles(t *testing.T) {
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
-	if got := strings.Join(names, " "); got != "letter.txt pool.json snapshots volumes" {
+	if got := strings.Join(names, " "); got != "letter.txt pool.json snapshots trash volumes" {
 		t.Fatal(got)
 	}
 	must[disks.Volume](t)(p.Volume("v"))

@@ -167,8 +167,8 @@ func TestOvercommit_SparseVolumesUpToTheRatio(t *testing.T) {
 		if got := usedBytes(t, disk) - before; got > 32*mib {
 			t.Errorf("the sparse files take %d MiB, want only what mkfs wrote", got/mib)
 		}
-		if _, got, err := p.Reserved(); err != nil || got != 32*mib {
-			t.Errorf("got %d bytes reserved and %v, want the older volume's 32 MiB", got, err)
+		if got, err := p.Reserved(); err != nil || got.Bytes != 32*mib {
+			t.Errorf("got %d bytes reserved and %v, want the older volume's 32 MiB", got.Bytes, err)
 		}
 	}
 	if got := p.Pool(t.Context()).Message; got != "" {

@@ -184,13 +184,18 @@ func (p *Pool) unshareBlocksIfSpaceAllows(ctx context.Context, path string) erro
 	if err != nil || need == 0 {
 		return err
 	}
-	st, err := p.statfs()
+	s, err := p.computeSpace()
 	if err != nil {
 		return err
 	}
 	// The space was counted for the snapshot, but others may have taken it since. The copy must not cause evictions.
-	if left := int64(st.Bavail)*st.Bsize - p.cfg.Spare(int64(st.Blocks)*st.Bsize); left < need {
-		return fmt.Errorf("its disk needs %s more free space", disks.Bytes(need-left))
+	missingIn := func(s poolSpace) int64 { return need - (s.diskAvailable - s.bytesReservedForHost) }
+	fits, err := p.makeRoom(s, func(s poolSpace) bool { return missingIn(s) <= 0 })
+	if err != nil {
+		return err
+	}
+	if !fits {
+		return fmt.Errorf("its disk needs %s more free space", disks.Bytes(missingIn(s.afterFreeing(s.trashBytes))))
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

@@ -36,6 +36,8 @@ type imageMetadata struct {
 	Unshared bool `json:"unshared,omitempty"`
 	// Fill is set if the volume is the target of a restore.
 	Fill backuppool.FillState `json:"fill,omitempty"`
+	// Trash describes the deletion of a volume in the trash.
+	Trash disks.TrashRecord `json:"trash,omitzero"`
 	// Written is the modification time that the image file was given at creation, in nanoseconds: initialModTime, as
 	// the host's file system stores it. Any later write, through a loop device or directly, changes the file's time,
 	// and the change is flushed together with the data.
@@ -244,16 +246,22 @@ func (p *Pool) growIfSpaceAllows(f *os.File, from, to int64, sparse bool) error 
 	return p.extendFile(f, from, to, sparse)
 }
 
-// checkSpace returns an error unless the pool has size bytes free.
+// checkSpace returns an error unless the pool has size bytes free. It takes them from the trash if necessary.
 func (p *Pool) checkSpace(size int64, sparse bool) error {
 	s, err := p.computeSpace()
-	free := s.free
-	if !sparse {
-		free = s.reservableBytes
-	}
-	if err != nil || size <= free {
+	if err != nil {
 		return err
 	}
+	freeIn := func(s poolSpace) int64 {
+		if sparse {
+			return s.free
+		}
+		return s.reservableBytes
+	}
+	if fits, err := p.makeRoom(s, func(s poolSpace) bool { return size <= freeIn(s) }); fits || err != nil {
+		return err
+	}
+	free := freeIn(s.afterFreeing(s.trashBytes))
 	why := disks.OvercommitHint
 	if sparse && p.allowsOvercommit() {
 		why = fmt.Sprintf("its overcommitRatio in noded.yaml is %d", p.cfg.OvercommitRatio)
@@ -303,7 +311,7 @@ func (p *Pool) lockAndOpenImage(ctx context.Context, action, name string) (f *os
 
 // Delete deletes a volume that is not in use.
 func (p *Pool) Delete(ctx context.Context, name string) error {
-	return p.deleteVolume(ctx, name, func() error { return nil })
+	return p.deleteVolume(ctx, name, func() error { return nil }, func() error { return p.removeImage("volumes", name) })
 }
 
 // DeleteUntouched deletes a volume that is not in use and has not been written to since its creation.
@@ -317,12 +325,12 @@ func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
 			return disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", name)
 		}
 		return nil
-	})
+	}, func() error { return p.removeImage("volumes", name) })
 }
 
-// deleteVolume deletes a volume if precondition succeeds. It checks precondition at the start, and again once no loop device
-// can write to the volume.
-func (p *Pool) deleteVolume(ctx context.Context, name string, precondition func() error) error {
+// deleteVolume calls remove for an existing volume if precondition succeeds. It checks precondition at the start, and again
+// once no loop device can write to the volume.
+func (p *Pool) deleteVolume(ctx context.Context, name string, precondition, remove func() error) error {
 	p.jobs.End("volumes", name) // cancel a copy that is still creating the volume
 	f, done, err := p.lockAndOpenImage(ctx, "deleted", name)
 	if err != nil {
@@ -341,7 +349,7 @@ func (p *Pool) deleteVolume(ctx context.Context, name string, precondition func(
 	if err := precondition(); err != nil {
 		return err
 	}
-	return p.removeImage("volumes", name)
+	return remove()
 }
 
 // waitUntilDetached fails if the image file keeps its loop device.
@@ -536,7 +544,17 @@ func (p *Pool) reserveHoles(f *os.File, m imageMetadata) error {
 	return reserveBlocks(f, 0, st.Size)
 }
 
-// Keep removes volumes that a crash left partly created or deleted, and reallocates blocks that volumes have lost.
+// reserveHolesOf is like reserveHoles, but opens the file.
+func (p *Pool) reserveHolesOf(kind, name string, m imageMetadata) error {
+	f, err := os.OpenFile(p.path(kind, name, "disk"), os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(p.reserveHoles(f, m), f.Close())
+}
+
+// Keep removes volumes that a crash left partly created or deleted, erases expired ones in the trash, and reallocates
+// blocks that volumes have lost.
 func (p *Pool) Keep(ctx context.Context) error {
 	dir, err := p.lockDir()
 	if err != nil {
@@ -555,6 +573,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 		}
 		errs = append(errs, unix.Flock(int(dir.lock.Fd()), unix.LOCK_SH))
 	}
+	errs = append(errs, p.expireTrash(), p.ProtectWrites())
 	files, err := filepath.Glob(p.path("volumes", "*", "disk"))
 	errs = append(errs, err)
 	for _, name := range files {
@@ -562,11 +581,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 		if err != nil && disks.CodeOf(err) == disks.NotFound {
 			continue // deleted concurrently, or another program's file, which may be sparse on purpose
 		}
-		f, err := os.OpenFile(name, os.O_RDWR, 0)
-		if err == nil {
-			err = errors.Join(p.reserveHoles(f, m), f.Close())
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := p.reserveHolesOf("volumes", filepath.Base(filepath.Dir(name)), m); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, fmt.Errorf("reserve the blocks of %s: %w", name, err))
 		}
 	}

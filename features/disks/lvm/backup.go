@@ -78,8 +78,11 @@ func (c *backupSnapshot) reserve(ctx context.Context) (_ backuppool.Copy, _ time
 		// which leaves space for the pod's other volumes.
 		need = (max(min(need, free/2), need/10)/s.extentSize + 1) * s.extentSize
 	}
-	if need > free {
-		return nil, 0, backuppool.NoSpaceError(p.cfg.Name, need, free)
+	if available := s.availableFor(c.source); need > available {
+		return nil, 0, backuppool.NoSpaceError(p.cfg.Name, need, available)
+	}
+	if err := p.makeRoom(ctx, s, c.source, need); err != nil {
+		return nil, 0, err
 	}
 	c.setReserved(need)
 	return c, 0, nil

@@ -58,7 +58,7 @@ func (s volumeGroupState) freeFor(v logicalVolume) int64 {
 	return s.groupFree
 }
 
-// planGrowth returns the volume with its new size, and the number of bytes to add.
+// planGrowth makes room for an expansion. It returns the volume with its new size, and the number of bytes to add.
 func (p *Pool) planGrowth(ctx context.Context, name string, size, limit int64) (v logicalVolume, added int64, err error) {
 	s, err := p.readVolumeGroupState(ctx)
 	if err != nil {
@@ -78,8 +78,8 @@ func (p *Pool) planGrowth(ctx context.Context, name string, size, limit int64) (
 	if err != nil || want%s.extentSize != 0 {
 		return v, 0, errors.Join(err, disks.Errorf(disks.OutOfRange, "volumes of pool %s are multiples of %s", p.cfg.Name, disks.Bytes(s.extentSize)))
 	}
-	if want-v.size > s.freeFor(v) {
-		return v, 0, disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.freeFor(v)), disks.Bytes(want-v.size))
+	if err := p.makeRoom(ctx, s, v, want-v.size); err != nil {
+		return v, 0, err
 	}
 	added, v.size = want-v.size, want
 	return v, added, nil

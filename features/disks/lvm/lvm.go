@@ -1,5 +1,5 @@
 // Package lvm is the storage backend for LVM pools. Each volume is a logical volume that has this driver's tag and a
-// name that starts with vol- or snap-. Other logical volumes in the group are left alone. An additional tag marks a
+// name that starts with vol-, snap- or trash-. Other logical volumes in the group are left alone. An additional tag marks a
 // volume until its creation is complete, so that a crash leaves nothing that could be mistaken for a volume.
 //
 // If the operator configures a thin pool, volumes are created in it and support snapshots. The thin pool is never
@@ -7,10 +7,12 @@
 package lvm
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"strconv"
@@ -34,6 +36,7 @@ type Config struct {
 	Host  string // the name of this host, which must be the group's only user
 	Group string // the volume group
 	Thin  string // an optional thin pool in the group
+	Log   *slog.Logger
 }
 
 // lvmReportTimeout limits vgs and lvs, which hang if any disk that LVM scans is unresponsive.
@@ -52,12 +55,14 @@ type Pool struct {
 	// siblingThinPools are the Thin values of the host's other pools in this volume group.
 	siblingThinPools []string
 	backupBytes      atomic.Int64 // promised to the snapshots that backups are about to take
+	trashExpiry      disks.TrashExpiry
 }
 
 var _ disks.Backend = (*Pool)(nil)
 
 // New returns a pool for a volume group, which need not exist yet.
 func New(c Config) *Pool {
+	c.Log = cmp.Or(c.Log, slog.Default())
 	run := func(ctx context.Context, args ...string) (string, error) {
 		filter, err := lvmfilter.Arguments(ctx)
 		if err != nil {
@@ -100,6 +105,7 @@ type logicalVolume struct {
 	created       time.Time
 	owner         disks.Owner
 	fill          backuppool.FillState
+	trashTag      string
 	incomplete    bool
 	neverOpened   bool
 	thin          bool
@@ -139,7 +145,7 @@ func parseBytes(s string) int64 {
 
 // volumeGroupState is the state of the volume group at one point in time.
 type volumeGroupState struct {
-	lvs                        []logicalVolume
+	lvs, trash                 []logicalVolume
 	capacity, free, extentSize int64
 	groupFree                  int64 // unallocated bytes of the volume group, outside any thin pool
 	hostTagged                 bool  // the group has this host's tag
@@ -193,6 +199,8 @@ func (p *Pool) readVolumeGroupState(ctx context.Context) (s volumeGroupState, er
 				v.neverOpened = true
 			case strings.HasPrefix(t, tagFill):
 				v.fill = backuppool.FillState(strings.TrimPrefix(t, tagFill))
+			case strings.HasPrefix(t, tagTrash):
+				v.trashTag = t
 			case strings.HasPrefix(t, tagFS):
 				v.fs = strings.TrimPrefix(t, tagFS)
 			case strings.HasPrefix(t, tagOwner):
@@ -206,6 +214,9 @@ func (p *Pool) readVolumeGroupState(ctx context.Context) (s volumeGroupState, er
 			}
 		}
 		v.created, _ = time.Parse("2006-01-02 15:04:05 -0700", r["lv_time"])
+		if ours && strings.HasPrefix(v.name, trashPrefix) && !v.inSiblingPool {
+			s.trash = append(s.trash, v)
+		}
 		if ours && (strings.HasPrefix(v.name, volumePrefix) || strings.HasPrefix(v.name, snapshotPrefix)) {
 			s.lvs = append(s.lvs, v)
 			if !v.inSiblingPool {
@@ -261,7 +272,8 @@ func (p *Pool) Pool(ctx context.Context) disks.Pool {
 			out.SnapshotCount++
 		}
 	}
-	out.Method, out.FSTypes, out.Capacity, out.Free, out.Largest = disks.LVM, filesystem.Types(), s.capacity, s.free, s.free
+	_, trash := s.trashFor(logicalVolume{thin: p.cfg.Thin != ""})
+	out.Method, out.FSTypes, out.Capacity, out.Free, out.Largest = disks.LVM, filesystem.Types(), s.capacity+trash, s.free+trash, s.free+trash
 	if !out.Snapshots {
 		out.Limits = "no snapshots: they need a thin pool"
 	}
@@ -279,7 +291,7 @@ func (p *Pool) tagVolumeGroupWithHost(ctx context.Context) error {
 	return err
 }
 
-// Keep removes volumes whose creation was interrupted by a crash.
+// Keep removes volumes whose creation was interrupted by a crash, and erases expired ones in the trash.
 func (p *Pool) Keep(ctx context.Context) error {
 	if err := p.tagVolumeGroupWithHost(ctx); err != nil {
 		return err
@@ -289,6 +301,9 @@ func (p *Pool) Keep(ctx context.Context) error {
 		return err
 	}
 	var errs []error
+	if len(s.trash) > 0 {
+		errs = append(errs, p.expireTrash(ctx))
+	}
 	for _, v := range s.lvs {
 		owned := !v.inOtherPool || !v.inSiblingPool && (strings.HasSuffix(v.name, scratchSuffix) || strings.HasSuffix(v.name, backupSuffix))
 		if !v.incomplete || !owned { // only the owning pool knows whether the creation is still in progress
@@ -406,10 +421,10 @@ func (p *Pool) planLVCreate(ctx context.Context, name string, spec disks.VolumeS
 	if err != nil || size%s.extentSize != 0 {
 		return logicalVolume{}, nil, errors.Join(err, disks.Errorf(disks.OutOfRange, "volumes of pool %s are multiples of %s", p.cfg.Name, disks.Bytes(s.extentSize)))
 	}
-	if size > s.free {
-		return logicalVolume{}, nil, disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(size))
-	}
 	v := logicalVolume{name: name, size: size, fs: spec.FSType, source: spec.From, owner: spec.Owner, created: time.Now().UTC(), thin: p.cfg.Thin != ""}
+	if available := s.availableFor(v); size > available {
+		return logicalVolume{}, nil, disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(available), disks.Bytes(size))
+	}
 	switch {
 	case from != "":
 		return v, []string{"-s", "-kn", p.path(from)}, nil
@@ -464,10 +479,10 @@ func (p *Pool) allocateLV(ctx context.Context, v logicalVolume, args []string) e
 		return err
 	}
 	s, err := p.readVolumeGroupState(ctx)
-	if err == nil && v.size > s.freeFor(v) {
-		err = disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.freeFor(v)), disks.Bytes(v.size))
-	}
 	if err != nil {
+		return err
+	}
+	if err := p.makeRoom(ctx, s, v, v.size); err != nil {
 		return err
 	}
 	if _, err = p.runLVM(ctx, append(append([]string{"lvcreate", "-y", "-n", v.name}, v.tags()...), args...)...); err != nil || v.source == (disks.Source{}) {
@@ -515,20 +530,26 @@ func (p *Pool) extendLV(ctx context.Context, v logicalVolume) error {
 
 // Delete deletes a volume that is not in use.
 func (p *Pool) Delete(ctx context.Context, name string) error {
-	return p.deleteVolume(ctx, volumePrefix+name, false)
+	return p.deleteVolume(ctx, volumePrefix+name, func(v logicalVolume) error { return p.removeLV(ctx, v.name) })
 }
 
 // DeleteUntouched deletes a volume that noded has never opened. It cannot detect writes that bypassed noded.
 func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
-	return p.deleteVolume(ctx, volumePrefix+name, true)
+	return p.deleteVolume(ctx, volumePrefix+name, func(v logicalVolume) error {
+		if !v.neverOpened && !v.incomplete {
+			return disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", name)
+		}
+		return p.removeLV(ctx, v.name)
+	})
 }
 
 // Unsnap deletes a snapshot. Volumes that were restored from it are not affected.
 func (p *Pool) Unsnap(ctx context.Context, name string) error {
-	return p.deleteVolume(ctx, snapshotPrefix+name, false)
+	return p.deleteVolume(ctx, snapshotPrefix+name, func(v logicalVolume) error { return p.removeLV(ctx, v.name) })
 }
 
-func (p *Pool) deleteVolume(ctx context.Context, name string, untouched bool) error {
+// deleteVolume calls remove for a logical volume of this pool, if it exists.
+func (p *Pool) deleteVolume(ctx context.Context, name string, remove func(logicalVolume) error) error {
 	p.jobs.End("", name)
 	unlock, err := p.locks.Take(ctx, "deleted", "", name)
 	if err != nil {
@@ -543,13 +564,11 @@ func (p *Pool) deleteVolume(ctx context.Context, name string, untouched bool) er
 	if !ok || v.inSiblingPool {
 		return nil
 	}
-	if untouched && !v.neverOpened && !v.incomplete {
-		return disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", strings.TrimPrefix(name, volumePrefix))
-	}
-	if err := p.removeLV(ctx, name); err != nil {
+	err = remove(v)
+	if err != nil && disks.CodeOf(err) == disks.Internal { // LVM has refused, most likely because the volume is in use.
 		return disks.Errorf(disks.FailedPrecondition, "cannot delete %s: %w", name, err)
 	}
-	return nil
+	return err
 }
 
 // Snapshots lists the pool's snapshots.

@@ -170,6 +170,14 @@ func (r *fakeLVM) run(_ context.Context, args ...string) (string, error) {
 			return "", err
 		}
 		return fmt.Sprintf("  Logical volume %q created.\n", v["lv_name"]), errors.Join(f.Truncate(parseBytes(v["lv_size"])), f.Close())
+	case "lvrename":
+		from, to := args[2], args[3]
+		i := find("tripodtest/" + from)
+		if i < 0 || find("tripodtest/"+to) >= 0 {
+			return failed(5, "Cannot rename %q to %q", from, to)
+		}
+		r.lvs[i]["lv_name"] = to
+		return "", os.Rename(filepath.Join(r.dir, from), filepath.Join(r.dir, to))
 	case "lvchange", "lvextend", "lvremove":
 		namesExtents := strings.HasPrefix(last, "/dev/loop0:")
 		if namesExtents {

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/disks/images"
 	"github.com/tripod-cluster/tripod/features/disks/lvm"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // Spec is the configuration of one pool.
@@ -62,7 +63,7 @@ func Open(c Config) map[string]disks.Backend {
 	for _, s := range c.Pools {
 		if s.Group != "" {
 			group, thin, _ := strings.Cut(s.Group, "/")
-			pool := lvm.New(lvm.Config{Name: s.Name, Host: c.Host, Group: group, Thin: thin})
+			pool := lvm.New(lvm.Config{Name: s.Name, Host: c.Host, Group: group, Thin: thin, Log: c.Log})
 			for _, other := range c.Pools {
 				if g, t, _ := strings.Cut(other.Group, "/"); g == group && t != thin {
 					pool.ShareGroup(t)
@@ -169,8 +170,20 @@ func (r *poolIDStore) verifyOrRecordID(pool, dir, id string) error {
 	return nil
 }
 
+// writeProtectionInterval is short, because a write to a sparse volume fails at once on a full disk.
+const writeProtectionInterval = 5 * time.Second
+
 // RunMaintenance calls Keep on every pool, immediately and then once a minute, until ctx is cancelled.
 func RunMaintenance(ctx context.Context, all map[string]disks.Backend, log *slog.Logger) {
+	for _, b := range all {
+		if pool, ok := b.(*images.Pool); ok {
+			go func() {
+				for delay.Sleep(ctx, writeProtectionInterval) {
+					_ = pool.ProtectWrites() // Keep reports a lasting error.
+				}
+			}()
+		}
+	}
 	lastError := map[string]string{}
 	for t := time.NewTicker(time.Minute); ; {
 		for name, b := range all {

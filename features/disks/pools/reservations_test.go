@@ -18,7 +18,7 @@ func TestReservations_CountOnlyReservedVolumesOfThatFileSystem(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r := NewReservations(all)
+	r := NewReservations(all, slog.New(slog.DiscardHandler))
 	for dir, want := range map[string]uint64{state: 8 << 20, "/proc": 0} {
 		if got := r.On(dir); got != want {
 			t.Errorf("On(%s) = %d, want %d", dir, got, want)

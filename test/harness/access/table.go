@@ -123,6 +123,8 @@ var nodeRoutes = map[string][]Route{
 	"disks": {
 		{"GET /disks/pools", admin(200), ""},
 		{"GET /disks/volumes", admin(200), ""},
+		{"GET /disks/trash", admin(200), ""},
+		{"POST /disks/trash/{action}", admin(400), ""},
 		{"POST /disks/{method}", admin(501), ""},
 	},
 }
