@@ -9,6 +9,7 @@
 // and the addresses of the clients that fill it are recorded below tripod/copies.
 // Volume names must be unique in the Ceph cluster. The monitors' config-key store has a
 // record of each volume, snapshot and capture for a backup below tripod/volumes, tripod/snapshots and tripod/captures.
+// The record of a deleted volume is below tripod/trash until the volume is erased.
 //
 // # Migration
 //

@@ -103,6 +103,7 @@ func (a attacher) run(ctx context.Context) error {
 	}
 	a.queue.Add(attacherTask{})
 	workers.Go(func() { a.isolateVolumes(ctx) })
+	workers.Go(func() { a.maintainTrash(ctx) })
 	for range attacherWorkers {
 		workers.Go(func() {
 			for a.runNext(ctx) {

@@ -221,6 +221,9 @@ func (m *Manager) stopProvisioning(ctx context.Context) error {
 func (c connection) deregister(ctx context.Context, report progress) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+	if trash, err := c.client().TrashRecords(ctx, ""); err == nil && len(trash) > 0 {
+		report.warnf("Ceph keeps the data of %d deleted volumes. To erase them, connect again and run `controld volume erase`.", len(trash))
+	}
 	const removeUsers = "Remove the users client.tripod-copy.* and client.tripod-rbd.* with `ceph auth rm`."
 	if err := c.client().SetOwner(ctx, ceph.OwnerRecord{SetUpByTripod: c.SetUpByTripod}); err != nil {
 		report.warnf("%v. Another cluster will need --take-over to connect. %s", err, removeUsers)

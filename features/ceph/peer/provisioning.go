@@ -32,6 +32,7 @@ type Provisioner struct {
 	// deleteCallTimeout limits each wait of a deletion for Ceph. The provisioner checks the PV before it tries again, so an
 	// operator can still rescue a volume while Ceph is unavailable.
 	deleteCallTimeout time.Duration
+	trashExpiry       disks.TrashExpiry
 
 	mu      sync.Mutex
 	changes map[string]*change // by the name of the volume or snapshot
@@ -214,6 +215,10 @@ func (c connection) createVolume(ctx context.Context, pool, name string, r *csi.
 	volumes, _ := c.pool(pool) // Call has checked it.
 	record, err := newRecord(pool, r)
 	if err != nil {
+		return nil, err
+	}
+	// After a restore of the cluster, a PVC can ask again for the volume that it had before it was deleted.
+	if err := c.client().ReuseName(ctx, volumes, name); err != nil {
 		return nil, err
 	}
 	source := r.GetVolumeContentSource()

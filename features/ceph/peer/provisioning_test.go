@@ -28,6 +28,7 @@ func TestProvisioning(t *testing.T) {
 	}
 	for _, pool := range []string{cephapi.Replicated, cephapi.Shared} {
 		t.Run(pool+"-SnapshotOutlivesItsVolume", func(t *testing.T) { testSnapshot(t, c, pool) })
+		t.Run(pool+"-TrashKeepsTheData", func(t *testing.T) { testTrash(t, c, pool) })
 		t.Run(pool+"-BackupJobReachesOnlyItsVolume", func(t *testing.T) { testBackupJob(t, c, pool) })
 		t.Run(pool+"-RestoreJobStartsEmpty", func(t *testing.T) { testRestoreJob(t, c, pool) })
 	}
@@ -69,4 +70,62 @@ func testSnapshot(t *testing.T, c connection, pool string) {
 	if records, err := c.client().VolumeRecords(ctx, pool); len(records) > 0 || err != nil {
 		t.Errorf("got the records %v and error %v, want none", records, err)
 	}
+}
+
+func testTrash(t *testing.T, c connection, pool string) {
+	ctx, name := t.Context(), "trash-"+pool
+	volumes, err := c.pool(pool)
+	must(t, err)
+	client, binding := c.client(), disks.Binding{Claim: "shop/data"}
+	create := func() error {
+		_, err := c.createVolume(ctx, pool, name, &csi.CreateVolumeRequest{CapacityRange: &csi.CapacityRange{RequiredBytes: 16 << 20}})
+		return err
+	}
+	expect := func(state string, exists, isTrashed, hasData bool) {
+		t.Helper()
+		_, recordErr := client.VolumeRecord(ctx, name)
+		_, dataErr := volumes.Size(ctx, name)
+		trash, err := client.TrashRecords(ctx, name)
+		must(t, err)
+		if exists != (recordErr == nil) || isTrashed != (trash[name].Claim == binding.Claim) || hasData != (dataErr == nil) {
+			t.Fatalf("%s: got the record error %v, the data error %v and the trash %v", state, recordErr, dataErr, trash)
+		}
+	}
+	must(t, create())
+	must(t, c.moveToTrash(ctx, pool, name, binding))
+	expect("deleted without data", false, false, false)
+
+	must(t, create())
+	must(t, client.MarkUsed(ctx, name))
+	attachment := ceph.Attachment{Volume: name, ID: "0123456789abcdef", Node: "node1"}
+	_, err = volumes.Grant(ctx, attachment)
+	must(t, err)
+	if err := c.moveToTrash(ctx, pool, name, binding); !errors.Is(err, ceph.ErrInUse) {
+		t.Fatalf("got %v for an attached volume, want ErrInUse", err)
+	}
+	must(t, client.Release(ctx, attachment, true))
+	must(t, c.moveToTrash(ctx, pool, name, binding))
+	must(t, c.moveToTrash(ctx, pool, name, binding))
+	expect("deleted", false, true, true)
+	must(t, client.Undelete(ctx, volumes, name))
+	must(t, client.EraseTrashed(ctx, volumes, name))
+	expect("undeleted", true, false, true)
+
+	must(t, c.moveToTrash(ctx, pool, name, binding))
+	must(t, create())
+	expect("requested again", true, false, true)
+
+	must(t, c.moveToTrash(ctx, pool, name, binding))
+	must(t, client.EraseTrashed(ctx, volumes, name))
+	expect("erased", false, false, false)
+	if err := client.Undelete(ctx, volumes, name); !errors.Is(err, ceph.ErrNotFound) {
+		t.Errorf("got %v for an erased volume, want ErrNotFound", err)
+	}
+	poll.UntilNoError(t, cephtest.Timeout, "Ceph's free space", func() error {
+		shortages, err := c.shortages(ctx)
+		if err == nil && shortages[pool] != 0 {
+			err = errors.New("an empty cluster lacks space")
+		}
+		return err
+	})
 }
