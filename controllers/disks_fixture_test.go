@@ -50,10 +50,15 @@ type fakeNodes struct {
 	ownersByVolume  map[string]disks.Owner
 	writtenVolumes  map[string]bool
 	listCallsByNode map[string]int
+	// trash has the deleted volumes by handle. hasNoTrash makes the nodes run a release without one.
+	trash            map[string]disks.TrashedVolume
+	hasNoTrash       bool
+	afterMoveToTrash func()
 }
 
 func newFakeNodes(free map[string]int64) *fakeNodes {
 	h := &fakeNodes{freeBytesByNode: free, volumeSizesByNodeAndHandle: map[string]map[string]int64{}, unreachable: map[string]bool{}, dropsResponses: map[string]bool{}, poolDownByNode: map[string]bool{}, ownersByVolume: map[string]disks.Owner{}, writtenVolumes: map[string]bool{}, listCallsByNode: map[string]int{}}
+	h.trash = map[string]disks.TrashedVolume{}
 	for n := range free {
 		h.volumeSizesByNodeAndHandle[n] = map[string]int64{}
 	}

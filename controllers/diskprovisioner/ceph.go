@@ -22,11 +22,11 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
-// cephLocation takes the place of a node's name for the volumes and snapshots on Ceph. No Node can have this name.
-const cephLocation = "Ceph"
+const cephLocation = disks.CephLocation
 
 // Ceph manages the volumes on Ceph. Its methods are like those of Nodes.
 type Ceph interface {
+	disks.Trash
 	Volumes(context.Context) ([]disks.VolumeInfo, error)
 	Call(ctx context.Context, method string, request, response proto.Message) error
 }
@@ -60,6 +60,25 @@ func (n nodesAndCeph) Call(ctx context.Context, location, method string, request
 	}
 	return n.ceph.Call(ctx, method, request, response)
 }
+
+func (n nodesAndCeph) Trash(location string) disks.Trash {
+	switch {
+	case location != cephLocation:
+		return n.Nodes.Trash(location)
+	case n.ceph == nil:
+		return missingCephTrash{}
+	}
+	return n.ceph
+}
+
+type missingCephTrash struct{}
+
+func (missingCephTrash) Trashed(context.Context) ([]disks.TrashedVolume, error) {
+	return nil, errNoCeph
+}
+func (missingCephTrash) MoveToTrash(context.Context, string, disks.Binding) error { return errNoCeph }
+func (missingCephTrash) Undelete(context.Context, string) error                   { return errNoCeph }
+func (missingCephTrash) Erase(context.Context, string) error                      { return errNoCeph }
 
 func isOwnDriver(driver string) bool { return driver == disks.Driver || driver == cephapi.Driver }
 

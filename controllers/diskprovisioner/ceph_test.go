@@ -31,6 +31,7 @@ func cephClass(pool string) *storagev1.StorageClass {
 
 // fakeCeph loses the response to its first call.
 type fakeCeph struct {
+	missingCephTrash
 	mu    sync.Mutex
 	names []string
 }
@@ -121,7 +122,7 @@ func (s *slowCeph) Call(ctx context.Context, _ string, _, _ proto.Message) error
 	return ceph.FileSystem{Name: "shared"}.Delete(ctx, "pvc-data")
 }
 
-func TestCephDeletion_EndsIfThePVIsRetainedMeanwhile(t *testing.T) {
+func TestCephErasure_EndsIfThePVIsRetainedMeanwhile(t *testing.T) {
 	const program = `#!/bin/sh
 case "$*" in *"subvolume rm"*) : >"$0.removed";; *"subvolume ls"*) echo '[]';; *) echo '{}';; esac`
 	for _, policy := range []corev1.PersistentVolumeReclaimPolicy{corev1.PersistentVolumeReclaimDelete, corev1.PersistentVolumeReclaimRetain} {
@@ -131,6 +132,7 @@ case "$*" in *"subvolume rm"*) : >"$0.removed";; *"subvolume ls"*) echo '[]';; *
 			t.Fatal(err)
 		}
 		v.Spec.PersistentVolumeReclaimPolicy, v.Status.Phase = corev1.PersistentVolumeReclaimDelete, corev1.VolumeReleased
+		v.Annotations = map[string]string{disks.EraseAnnotation: "true"}
 		f := &fixture{t: t, cluster: runtimetest.New(t, v)}
 		slow := &slowCeph{meanwhile: func() {
 			changed := v.DeepCopy()

@@ -15,6 +15,7 @@
 //   - If it is unknown whether a node created a volume, a placeholder PV without a PVC is created for it before the
 //     next attempt begins. So every volume that may be on a disk has a PV, through which any later leader deletes it.
 //   - The volume of a PV that was ever bound is deleted only by its reclaim policy, and not while a backup needs it.
+//     It then goes to the trash of its node or of Ceph, and comes back if a PV refers to it again (trash.go).
 //   - A volume that is found on a node without a PV gets one, unless it is empty and its PVC has another volume
 //     (orphans.go).
 //   - If no user asked for a deletion, the node deletes the volume only if it was never written to, because after a

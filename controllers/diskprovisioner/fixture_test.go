@@ -54,6 +54,18 @@ func (f *fixture) Call(_ context.Context, _, method string, request, answer prot
 	return f.onCSICall(method, answer)
 }
 
+// Trash reports each change to onCSICall.
+func (f *fixture) Trash(string) disks.Trash { return fixtureTrash{fixture: f} }
+
+type fixtureTrash struct {
+	missingCephTrash
+	*fixture
+}
+
+func (f fixtureTrash) MoveToTrash(ctx context.Context, _ string, _ disks.Binding) error {
+	return f.Call(ctx, "", disks.ActionMoveToTrash, nil, nil)
+}
+
 // newFixture has the class "local", and nodes with so many free bytes.
 func newFixture(t *testing.T, free map[string]int64) *fixture {
 	t.Helper()

@@ -27,6 +27,8 @@ type Nodes interface {
 	Volumes(ctx context.Context, node string) ([]disks.VolumeInfo, error)
 	// Call invokes one of disks.Methods on a node.
 	Call(ctx context.Context, node, method string, request, response proto.Message) error
+	// Trash returns the deleted volumes of a node.
+	Trash(node string) disks.Trash
 }
 
 // Proxy returns a client that reaches the nodes through the API server's node proxy.
@@ -57,13 +59,17 @@ func (p nodeProxyClient) get(ctx context.Context, node, what string, into any) e
 	return nil
 }
 
+func (p nodeProxyClient) post(ctx context.Context, node, path string, body []byte) ([]byte, error) {
+	return readResponse(node, p.api.Post().Resource("nodes").Name(node).SubResource("proxy").Suffix("disks", path).
+		SetHeader("Content-Type", "application/json").Body(body).Do(ctx))
+}
+
 func (p nodeProxyClient) Call(ctx context.Context, node, method string, request, response proto.Message) error {
 	body, err := protojson.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("%s for node %s: %w", method, node, err)
 	}
-	raw, err := readResponse(node, p.api.Post().Resource("nodes").Name(node).SubResource("proxy").Suffix("disks", method).
-		SetHeader("Content-Type", "application/json").Body(body).Do(ctx))
+	raw, err := p.post(ctx, node, method, body)
 	if err != nil {
 		return err
 	}
@@ -71,6 +77,45 @@ func (p nodeProxyClient) Call(ctx context.Context, node, method string, request,
 		return fmt.Errorf("decode the response of node %s to %s: %w", node, method, err)
 	}
 	return nil
+}
+
+func (p nodeProxyClient) Trash(node string) disks.Trash { return nodeTrash{p, node} }
+
+type nodeTrash struct {
+	nodeProxyClient
+	node string
+}
+
+func (t nodeTrash) Trashed(ctx context.Context) ([]disks.TrashedVolume, error) {
+	var contents disks.TrashContents
+	if err := t.get(ctx, t.node, "trash", &contents); err != nil {
+		return nil, err
+	}
+	if contents.Problem != "" {
+		return contents.Volumes, errors.New(contents.Problem)
+	}
+	return contents.Volumes, nil
+}
+
+func (t nodeTrash) MoveToTrash(ctx context.Context, handle string, binding disks.Binding) error {
+	return t.send(ctx, disks.ActionMoveToTrash, disks.TrashRequest{Handle: handle, Binding: binding})
+}
+
+func (t nodeTrash) Undelete(ctx context.Context, handle string) error {
+	return t.send(ctx, disks.ActionUndelete, disks.TrashRequest{Handle: handle})
+}
+
+func (t nodeTrash) Erase(ctx context.Context, handle string) error {
+	return t.send(ctx, disks.ActionErase, disks.TrashRequest{Handle: handle})
+}
+
+func (t nodeTrash) send(ctx context.Context, action string, request disks.TrashRequest) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	_, err = t.post(ctx, t.node, "trash/"+action, body)
+	return err
 }
 
 // readResponse returns the response body. It converts driver errors to a gRPC status, to distinguish them from

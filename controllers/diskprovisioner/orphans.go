@@ -47,7 +47,8 @@ type nodeOrphans struct {
 	firstSeenByHandle map[string]time.Time
 }
 
-// scanOrphans finds a node's volumes that have no PV, and handles those whose grace period has passed.
+// scanOrphans finds a node's volumes that have no PV, and handles those whose grace period has passed. It also takes
+// the volumes that have one out of the trash.
 func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 	c.mu.Lock()
 	previous, ok := c.orphansByNode[node.Name]
@@ -62,6 +63,9 @@ func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 		return nil // The node runs kubelet, or is gone.
 	}
 	if err != nil {
+		return err
+	}
+	if err := c.undeleteWantedVolumes(ctx, node.Name, all); err != nil {
 		return err
 	}
 	known := map[string]bool{}

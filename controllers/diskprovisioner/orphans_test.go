@@ -97,6 +97,8 @@ type fakeDisk struct {
 
 func (*fakeDisk) Pools(context.Context, string) ([]disks.Pool, error) { return nil, nil }
 
+func (*fakeDisk) Trash(string) disks.Trash { return missingCephTrash{} }
+
 func (d *fakeDisk) Volumes(context.Context, string) ([]disks.VolumeInfo, error) {
 	return slices.Collect(maps.Values(d.volumes)), d.listErr
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
@@ -64,7 +63,7 @@ func (c *controller) updateVolume(ctx context.Context, v *corev1.PersistentVolum
 	return nil
 }
 
-// deleteVolume asks the node to delete a volume, and then deletes the PV.
+// deleteVolume asks the node to move a volume to the trash or to erase it, and then deletes the PV.
 func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolume) (time.Duration, error) {
 	name := nodeNameForPV(v)
 	node, err := c.nodeAt(name)
@@ -106,7 +105,7 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 	}
 	callCtx, cancel := context.WithTimeout(c.withDeletionCheck(ctx, v), nodeRequestTimeout)
 	defer cancel()
-	err = c.nodeClient.Call(callCtx, name, "DeleteVolume", &csi.DeleteVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle}, &csi.DeleteVolumeResponse{})
+	err = c.removeVolume(callCtx, v, name)
 	if status.Code(err) == codes.FailedPrecondition {
 		kind, reason := corev1.EventTypeNormal, "VolumeInUse" // the volume is being unmounted, or a snapshot depends on it
 		if !c.poolAvailable(name, v.Spec.CSI.VolumeHandle) {
@@ -120,7 +119,10 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 	}
 	c.queue.AddAfter(nodeKeyPrefix+name, poolRefreshDebounce)
-	return 0, c.deletePV(ctx, v)
+	if c.skipsTrash(v) {
+		return 0, c.deletePV(ctx, v)
+	}
+	return 0, c.deletePVUnlessRescued(ctx, v, name)
 }
 
 // waitsForBackup reports whether a backup needs a PV's data, also if it knows the data by another PV.
@@ -230,7 +232,11 @@ func (c *controller) deletePV(ctx context.Context, v *corev1.PersistentVolume) e
 			return fmt.Errorf("delete volume %s: %w", v.Name, err)
 		}
 	}
-	current, err := api.Get(ctx, v.Name, metav1.GetOptions{})
+	return c.removeFinalizer(ctx, v)
+}
+
+func (c *controller) removeFinalizer(ctx context.Context, v *corev1.PersistentVolume) error {
+	current, err := c.client.CoreV1().PersistentVolumes().Get(ctx, v.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || err == nil && current.UID != v.UID {
 		return nil
 	}
