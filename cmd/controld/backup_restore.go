@@ -30,7 +30,8 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 			"overwritten, and a pod starts only when its volumes are complete. A local\n" +
 			"volume is filled when its pod is scheduled, or at once with --node.\n\n" +
 			"With --namespace and --pvc, one volume is restored into a new PVC. With\n" +
-			"--namespace alone, the namespace's objects are restored too. With --site, this\n" +
+			"--namespace alone, the namespace's objects are restored too, and a volume that\n" +
+			"is still in the trash comes from there, because it is newer. With --site, this\n" +
 			"host becomes the first peer of a site whose hosts were all lost. Set the\n" +
 			"destination in controld.yaml first. The exit code is 2 if a warning names\n" +
 			"something that was not restored, or if --site is given a set that is not\n" +
@@ -81,7 +82,7 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 // never select a larger restore.
 func checkBackupRestoreFlags(c *cobra.Command, isSite bool) error {
 	siteFlags := []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted"}
-	objectFlags, claimFlags := []string{"only-deleted", "exclude", "include"}, []string{"pvc", "to", "storage-class", "size", "sector-size"}
+	objectFlags, claimFlags := []string{"only-deleted", "exclude", "include", "skip-trash"}, []string{"pvc", "to", "storage-class", "size", "sector-size"}
 	value := func(name string) string { return c.Flags().Lookup(name).Value.String() }
 	kind, rejected := "a namespace", slices.Concat(siteFlags, claimFlags)
 	switch {

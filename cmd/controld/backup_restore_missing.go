@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/restoreclaim"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/controllers/diskprovisioner"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
@@ -95,8 +96,8 @@ func newestSetWithData(sets []sitebackup.SetInfo, claim sitebackup.Claim) string
 func missingVolumeCheck(c *cobra.Command, list func(context.Context, string) ([]disks.VolumeInfo, error)) func(*corev1.PersistentVolume) error {
 	volumes, failures := map[string][]disks.VolumeInfo{}, map[string]error{}
 	return func(pv *corev1.PersistentVolume) error {
-		node := localVolumeNode(pv)
-		if node == "" {
+		node := diskprovisioner.Location(pv)
+		if node == "" || node == disks.CephLocation {
 			return nil
 		}
 		if _, asked := volumes[node]; !asked {
@@ -112,20 +113,4 @@ func missingVolumeCheck(c *cobra.Command, list func(context.Context, string) ([]
 		}
 		return nil
 	}
-}
-
-// localVolumeNode returns "" for the PV of another driver.
-func localVolumeNode(pv *corev1.PersistentVolume) string {
-	affinity := pv.Spec.NodeAffinity
-	if pv.Spec.CSI == nil || pv.Spec.CSI.Driver != disks.Driver || affinity == nil || affinity.Required == nil {
-		return ""
-	}
-	for _, term := range affinity.Required.NodeSelectorTerms {
-		for _, e := range term.MatchExpressions {
-			if e.Key == disks.TopologyKey && e.Operator == corev1.NodeSelectorOpIn && len(e.Values) == 1 {
-				return e.Values[0]
-			}
-		}
-	}
-	return ""
 }

@@ -49,12 +49,7 @@ func (r *volumeRestore) run(c *cobra.Command, f *flags, set string) (err error) 
 		return err
 	}
 	announceRestoredSet(c, r.set)
-	config, err := adminRESTConfig()
-	if err != nil {
-		return err
-	}
-	config.QPS, config.Burst, config.Timeout = 200, 200, time.Minute
-	if r.client, err = kubernetes.NewForConfig(config); err != nil {
+	if r.client, err = adminClient(); err != nil {
 		return err
 	}
 	if r.node != "" {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,8 +16,9 @@ import (
 
 // namespaceRestore is `controld snapshot restore --namespace`.
 type namespaceRestore struct {
-	source  namespaceSource
-	options restore.Options
+	source    namespaceSource
+	options   restore.Options
+	skipTrash bool
 	// The restore of a backup set uses these optional functions to add the volumes' data.
 	amendPlan   func(plan *restore.Plan, saved, live *restore.State) error
 	beforeApply func(*restore.Plan) error
@@ -27,6 +29,7 @@ func (r *namespaceRestore) addFlags(c *cobra.Command) {
 	c.Flags().BoolVar(&r.options.OnlyDeleted, "only-deleted", false, "with --namespace: do not revert objects that have changed")
 	c.Flags().StringSliceVar(&r.options.Exclude, "exclude", nil, "with --namespace: leave out KIND or KIND/NAME; may be repeated")
 	c.Flags().StringSliceVar(&r.options.Include, "include", nil, "with --namespace: restore only KIND or KIND/NAME; may be repeated")
+	c.Flags().BoolVar(&r.skipTrash, "skip-trash", false, "with --namespace: leave the deleted volumes in the trash")
 	cli.AddOutputFlag(c)
 }
 
@@ -34,7 +37,7 @@ func (r *namespaceRestore) addFlags(c *cobra.Command) {
 // --namespace, as from an unset shell variable, must never replace the whole cluster.
 func restoresNamespace(c *cobra.Command) (bool, error) {
 	selected := c.Flags().Changed("namespace")
-	for _, name := range []string{"only-deleted", "exclude", "include"} {
+	for _, name := range []string{"only-deleted", "exclude", "include", "skip-trash"} {
 		if !selected && c.Flags().Changed(name) {
 			return false, fmt.Errorf("--%s needs --namespace: leave it out for a restore of the whole cluster or its dry run", name)
 		}
@@ -51,6 +54,11 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 	cluster, saved, live, err := r.source.load(c, f, snapshot)
 	if err != nil {
 		return err
+	}
+	if !r.skipTrash && live.LacksClaimsOf(saved) {
+		if live, err = readWithTrash(c.Context(), cluster, saved, r.source.namespace); err != nil {
+			return err
+		}
 	}
 	expandPatterns(cluster, r.options.Include, r.options.Exclude)
 	plan, err := restore.NewPlan(saved, live, r.options)
@@ -96,6 +104,28 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the restore ended with %s", cli.Plural(plan.Warnings(), "warning")))
 	}
 	return nil
+}
+
+// readWithTrash reads the live state again, once the volumes that are being deleted have reached the trash.
+func readWithTrash(ctx context.Context, cluster *restore.Cluster, saved *restore.State, namespace string) (*restore.State, error) {
+	client, err := adminClient()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := awaitDeletions(ctx, client, namespace, ""); err != nil {
+		return nil, err
+	}
+	live, err := cluster.Read(ctx, saved)
+	if err != nil {
+		return nil, err
+	}
+	listing, err := listTrash(ctx, namespace)
+	if err != nil {
+		return nil, fmt.Errorf("look for deleted volumes: %w: to restore the namespace without them, add --skip-trash", err)
+	}
+	live.UseTrash(listing)
+	cluster.Undelete = undeleteVolume
+	return live, nil
 }
 
 func (r *namespaceRestore) recordInTimeline(c *cobra.Command, f *flags, snapshot string) {

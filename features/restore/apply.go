@@ -297,7 +297,7 @@ func (c *Cluster) createOrUpdate(ctx context.Context, step *Step, dryRun []strin
 
 func (c *Cluster) create(ctx context.Context, client dynamic.ResourceInterface, step *Step, dryRun []string) (*object, error) {
 	if step.volume != nil && len(dryRun) == 0 {
-		if err := c.reserveVolume(ctx, step.volume, step.toCreate); err != nil {
+		if err := c.prepareVolume(ctx, step); err != nil {
 			return nil, err
 		}
 	}

@@ -44,8 +44,12 @@ func (p *Plan) UseBackup(set sitebackup.Set, saved, live *State, options Options
 		}
 		isWaiting := restoreToken(step.live) != "" && volumeName(step.live) == ""
 		switch {
+		case step.Action == Create && step.trashed != nil && !hasData:
+		case step.Action == Create && step.trashed != nil && step.isSavedVolume:
+			step.note("to get the older data of the backup instead, add --skip-trash")
 		case hasData && (isWaiting || step.Action == Create && !step.bindsRetainedVolume()):
-			step.volume, step.Warning, step.Note = nil, "", "its volume is filled from the backup"
+			step.volume, step.trashed, step.Warning, step.Note = nil, nil, "", "its volume is filled from the backup"
+			step.warnOfNewerData(saved, live)
 			targets = append(targets, sitebackup.RestoreTarget{From: source.Claim, To: source.Claim})
 		case hasData && step.Action != Skip:
 			if step.Note = appendClause(step.Note, keepsData); restoreToken(step.live) != "" {
@@ -102,10 +106,13 @@ func (s *Step) usesExistingVolume() bool {
 	return s.volume != nil || s.live != nil && volumeName(s.live) != ""
 }
 
-// bindsRetainedVolume is false for a volume that is about to be deleted. It is also false for another volume that was
-// found on a node, which an interrupted restore may have left.
+// bindsRetainedVolume is false for a volume that is about to be deleted beyond the reach of this restore. It is also false
+// for another volume that was found on a node or in the trash, which an interrupted restore may have left.
 func (s *Step) bindsRetainedVolume() bool {
-	if s.volume == nil || s.volume.Labels["disks.tripod.dev/found"] != "" && s.volume.Name != volumeName(s.saved) {
+	if s.isSavedVolume {
+		return true
+	}
+	if s.volume == nil || s.trashed != nil || s.volume.Labels["disks.tripod.dev/found"] != "" && s.volume.Name != volumeName(s.saved) {
 		return false
 	}
 	ref := s.volume.Spec.ClaimRef

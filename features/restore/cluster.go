@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,6 +19,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/restmapper"
 
+	"github.com/tripod-cluster/tripod/features/disks/trashapi"
 	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
 )
@@ -32,6 +34,8 @@ type Cluster struct {
 	RetryFor time.Duration
 	// Admission, if set, lets Preflight predict what LimitRanges and ResourceQuotas do.
 	Admission Admission
+	// Undelete takes a volume out of the trash. A plan needs it if its live state has used UseTrash.
+	Undelete func(context.Context, trashapi.UndeleteRequest) (*corev1.PersistentVolume, error)
 	// ShowProgress, if set, gets a line of text at intervals during long work that ends no step.
 	ShowProgress func(line string)
 }

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/tripod-cluster/tripod/api/pool"
+	"github.com/tripod-cluster/tripod/features/disks/trashapi"
 )
 
 type object = unstructured.Unstructured
@@ -76,6 +77,8 @@ type State struct {
 	// volumes has the PersistentVolumes that the snapshot's PVCs name. The live state also has those that are reserved for
 	// the namespace.
 	volumes map[string]*corev1.PersistentVolume
+	// trash has the deleted volumes. Only the live state has them, after UseTrash.
+	trash *trashapi.Listing
 	// records has the import records of an unstarted namespace. Only the saved state has them.
 	records map[recordType][]*object
 	// unserved has the kinds in the snapshot that the API does not serve, with their API versions.

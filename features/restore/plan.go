@@ -146,7 +146,7 @@ func checkRestorable(saved, live *State, options Options) error {
 	case saved.objects[ref].GetDeletionTimestamp() != nil:
 		return fmt.Errorf("namespace %s was already being deleted at the time of the snapshot: choose an earlier snapshot", name)
 	case current != nil && current.GetDeletionTimestamp() != nil:
-		return fmt.Errorf("namespace %[1]s is still being deleted: set the reclaim policy of its remaining PersistentVolumes to Retain now, run `kubectl wait --for=delete namespace/%[1]s`, and try again", name)
+		return fmt.Errorf("namespace %[1]s is still being deleted: run `kubectl wait --for=delete namespace/%[1]s`, and try again; deleted volumes go to the trash, except those of other CSI drivers, whose PersistentVolumes need the reclaim policy Retain now", name)
 	case current == nil && slices.ContainsFunc(options.Exclude, ref.matches):
 		return fmt.Errorf("namespace %s is excluded and does not exist: create it first", name)
 	case (name == metav1.NamespaceSystem || name == metav1.NamespacePublic) && !options.OnlyDeleted:
@@ -165,7 +165,7 @@ func checkRestorable(saved, live *State, options Options) error {
 func stillDeletingError(live *object) error {
 	advice := ""
 	if name := volumeName(live); name != "" {
-		advice = fmt.Sprintf("to keep its data, set the reclaim policy of PersistentVolume %s to Retain now; then stop its pods, ", name)
+		advice = fmt.Sprintf("unless its volume goes to the trash, as local ones and those on Ceph do, set the reclaim policy of PersistentVolume %s to Retain now; then stop its pods, ", name)
 	}
 	return fmt.Errorf("%q is still being deleted: %swait until it is gone and try again, or leave it out with --exclude", refOf(live), advice)
 }

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/tripod-cluster/tripod/features/disks/trashapi"
 	"github.com/tripod-cluster/tripod/internal/kube/admissionskip"
 )
 
@@ -43,6 +44,10 @@ type Step struct {
 	toCreate    *object
 	// volume is reserved for the PVC before the PVC is created.
 	volume *corev1.PersistentVolume
+	// trashed is set if that volume has to be taken out of the trash.
+	trashed *trashapi.Volume
+	// isSavedVolume is true if the volume is the one in the snapshot, and its deletion can be undone.
+	isSavedVolume bool
 	// scaleTarget is the StatefulSet whose number of replicas makes it safe to write this autoscaler.
 	scaleTarget *object
 	allocation  allocation

@@ -55,14 +55,25 @@ func (s *Step) planVolume(saved, live *State) {
 	was, is := saved.volumes[name], live.volumes[name]
 	exists := is != nil && is.DeletionTimestamp == nil
 	others := live.otherVolumesOf(s.Name, name)
+	trashed := live.trashedVolumesOf(s.Name, was)
 	switch {
 	case exists && isFreeFor(is, saved.namespace, s.Name):
+		s.isSavedVolume = live.hasWorkingTrash(is)
 		s.bindTo(is, others)
+	case !exists && len(trashed) > 0 && isVolumeOf(trashed[0], was):
+		s.takeFromTrash(trashed, was, saved.namespace)
+		s.warnOfOtherVolumes(others)
 	case len(others) > 0: // The PVC got this volume after the snapshot.
 		s.bindTo(others[0], others[1:])
 		if name != "" {
 			s.warn("its volume in the snapshot, %s, is no longer available", name)
 		}
+	case !exists && live.unreadTrashOf(was) != "":
+		s.Warning = fmt.Sprintf("its volume may be in the trash, but %s, so the PVC stays Pending: correct that and run "+
+			"`controld volume undelete %s -n %s`, or delete this PVC and create a new one", live.unreadTrashOf(was), s.Name, saved.namespace)
+		s.warnOfTrashedVolumes(trashed)
+	case !exists && len(trashed) > 0:
+		s.takeFromTrash(trashed, was, saved.namespace)
 	case name == "" && restoreToken(s.saved) != "":
 		s.Warning = "it was waiting for data from a backup set, and stays Pending: restore it with `controld backup restore --pvc`"
 	case name == "":
@@ -101,9 +112,13 @@ func (s *Step) bindTo(volume *corev1.PersistentVolume, others []*corev1.Persiste
 	if class := volume.Spec.VolumeAttributesClassName; class != nil { // The old class would make the driver modify the volume.
 		section(s.toCreate, "spec")["volumeAttributesClassName"] = *class
 	}
-	if volume.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+	if volume.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && !s.isSavedVolume {
 		s.warn("the deletion of that volume may already have begun: check that the PVC stays Bound and has its data")
 	}
+	s.warnOfOtherVolumes(others)
+}
+
+func (s *Step) warnOfOtherVolumes(others []*corev1.PersistentVolume) {
 	for _, other := range others {
 		s.warn("volume %s also belonged to this PVC: check which of them has the data that you need", other.Name)
 	}
@@ -127,6 +142,14 @@ func (s *State) otherVolumesOf(claim, except string) []*corev1.PersistentVolume 
 func isFreeFor(volume *corev1.PersistentVolume, namespace, claim string) bool {
 	ref := volume.Spec.ClaimRef
 	return ref == nil || ref.Namespace == namespace && ref.Name == claim
+}
+
+// prepareVolume makes a step's volume ready for its PVC.
+func (c *Cluster) prepareVolume(ctx context.Context, step *Step) error {
+	if step.trashed != nil {
+		return c.undelete(ctx, step)
+	}
+	return c.reserveVolume(ctx, step.volume, step.toCreate)
 }
 
 // reserveVolume replaces the volume's reference to the deleted PVC with one that has no UID. Only a PVC of that name can

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/status"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/why"
+	diskspeer "github.com/tripod-cluster/tripod/features/disks/peer"
 	"github.com/tripod-cluster/tripod/features/networks/addresspool"
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
@@ -98,6 +99,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath, Holds: holds}, backups),
 		restores.Feature(),
 		storage.Feature(),
+		diskspeer.Feature(local, storage.Provisioner),
 		p.version.Feature(),
 		timeService.Feature(), // Its node settings depend on those of p.certs.
 		p.status.Feature(),

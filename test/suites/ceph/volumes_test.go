@@ -38,6 +38,15 @@ func testVolumes(t *testing.T) {
 	operator.Await(t, "kubectl describe pvc many", "use the StorageClass shared")
 	remove(t, "pod/a", "pod/b", "pod/copy", "pvc/files", "pvc/copy", "pvc/many")
 	checkBlockVolumeLifecycle(t)
+	operator.Run(t, "controld volume undelete files", volume)
+	bed.Apply(t, "default", pod("a", "files", bed.Host(3), idle))
+	if got := inPod(t, "a", "cat /volume/text"); got != "from-a\nmore" {
+		t.Errorf("the undeleted volume has %q, want what both nodes wrote", got)
+	}
+	remove(t, "pod/a", "pvc/files")
+	operator.Await(t, "controld volume trash", volume)
+	operator.Run(t, "controld volume erase --all --yes")
+	operator.AwaitEqual(t, "rbd namespace ls replicated --format json", "[]")
 	operator.Await(t, "! { kubectl get pv; ceph fs subvolume ls shared tripod; ceph auth ls; ceph config-key ls; } 2>&1 | grep "+volume)
 	for _, h := range bed.Hosts() {
 		h.Await(t, "! grep "+volume+" -r /run/tripod-ceph --include '*.json'")
@@ -59,6 +68,13 @@ func checkBlockVolumeLifecycle(t *testing.T) {
 	if got, want := sum(volumeOf(t, "block-copy")), sum(source); got != want {
 		t.Errorf("the copy has the checksum %s, want %s", got, want)
 	}
+	copied := volumeOf(t, "block-copy")
+	want := sum(copied)
 	remove(t, "pvc/block", "pvc/block-copy")
-	operator.AwaitEqual(t, "rbd namespace ls replicated --format json", "[]")
+	operator.Run(t, "controld volume undelete block-copy", copied)
+	if got := sum(copied); got != want {
+		t.Errorf("the undeleted volume has the checksum %s, want %s", got, want)
+	}
+	remove(t, "pvc/block-copy")
+	operator.Await(t, "controld volume trash", copied)
 }

@@ -74,7 +74,9 @@ func TestNamespaceRestore_UnderWrites(t *testing.T) {
 		kubectl(t, "-n", ns, "wait", "service/front", "--for=jsonpath={.status.loadBalancer.ingress}", "--timeout=1m")
 		return get("service/front", "{.spec.clusterIP} {.spec.ports[0].nodePort} {.status.loadBalancer.ingress[0].ip}")
 	}
-	readData := func() string { return kubectl(t, "-n", ns, "exec", "db-0", "--", "cat", "/data/id") }
+	readData := func() string {
+		return kubectl(t, "-n", ns, "exec", "db-0", "--", "cat", "/data/id") + " " + kubectl(t, "-n", ns, "exec", "db-1", "--", "cat", "/data/id")
+	}
 
 	apply(t, ns, restoredCRD)
 	t.Cleanup(func() { kubectl(t, "delete", "crd", "ledgers.restore.example.com", "--wait=false") })
@@ -113,9 +115,10 @@ func TestNamespaceRestore_UnderWrites(t *testing.T) {
 	kubectl(t, "wait", "--for=delete", "pv/"+deleted, "--timeout=2m")
 	apply(t, other, fmt.Sprintf("apiVersion: v1\nkind: Service\nmetadata: {name: taker}\nspec: {type: NodePort, clusterIP: %q, ports: [{port: 80, nodePort: %s}]}", displacedIP, displacedPort))
 	snapshot("restore", 1, "nothing was changed")
+	snapshot("restore --dry-run --skip-trash", 0, deleted+" was deleted")
 	before := w.count()
-	snapshot("restore --yes", 2, "create   namespace/"+ns, "bound to its old volume "+retained, deleted+" was deleted",
-		displacedIP+" is no longer available", displacedPort+" is no longer available", "2 with a warning")
+	snapshot("restore --yes", 2, "create   namespace/"+ns, "bound to its old volume "+retained, "comes out of the trash",
+		displacedIP+" is no longer available", displacedPort+" is no longer available", "1 with a warning")
 	during := w.count() - before
 	if during == 0 {
 		t.Error("no write to the other namespace was acknowledged during the restore")
@@ -125,7 +128,7 @@ func TestNamespaceRestore_UnderWrites(t *testing.T) {
 
 	waitReady(t, ns, "app=db", 2)
 	if got := readData(); got != data {
-		t.Errorf("data of db-0: got %q, want %q", got, data)
+		t.Errorf("data of db-0 and db-1: got %q, want %q", got, data)
 	}
 	if got := frontAddresses(); got != addresses {
 		t.Errorf("addresses of the Service: got %q, want %q", got, addresses)
