@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
+	"github.com/tripod-cluster/tripod/features/disks/trashapi"
 	"github.com/tripod-cluster/tripod/features/power/powerapi"
 	"github.com/tripod-cluster/tripod/features/readdress/readdressapi"
 	"github.com/tripod-cluster/tripod/features/replacement"
@@ -91,6 +92,8 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasPrefix(path, "/api"):
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, cmp.Or(kubernetesResponses[path], `{"apiVersion": "v1", "kind": "List", "items": []}`))
+	case path == trashapi.ListRoute.Path:
+		fmt.Fprint(w, `{"volumes": [{"location": "a", "handle": "default/pvc-1", "claim": "shop/data"}]}`)
 	case path == sitebackup.ListRoute.Path:
 		fmt.Fprint(w, `{"sets": [{"format": 1, "id": "20270102-020000", "state": "complete"}]}`)
 	case strings.HasPrefix(path, "/v1/storage/"):
@@ -145,8 +148,9 @@ func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
 		"fencing fence": "a", "member remove": "a", "member replace": "a --with b", "networks add": "ipv6", "networks expand": "10.240.0.0/12",
 		"node power cycle": "a", "node power off": "a", "node replace": "a", "readdress": "192.0.2.1=192.0.2.2", "supply remove": "shop", "token delete": "abc123",
 		"storage connect": "192.0.2.1 --pool rbd --keyring " + keyring, "storage disk add": "a /dev/sdb", "storage disk remove": "1", "storage enable": "a b c",
+		"volume erase": "pvc-1",
 	}
-	refuseInScripts := []string{"backup delete", "backup restore", "certificates retire", "fencing fence", "import", "import start", "node replace", "poweroff"}
+	refuseInScripts := []string{"backup delete", "backup restore", "certificates retire", "fencing fence", "import", "import start", "node replace", "poweroff", "volume erase"}
 	// These commands use systemd or fixed paths, so a unit test must not run them.
 	actOnHost := []string{"follow", "join", "recover", "reset", "snapshot restore", "supply keys remove", "supply keys replace"}
 	for _, c := range helptest.CommandsOfClass(root(), cli.ClassDisruptive) {
