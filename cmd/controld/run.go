@@ -58,8 +58,13 @@ command.`,
 					log.Info("log level reloaded; this host's other keys take effect at the next start", "level", n.LogLevel)
 				}
 			}()
+			started := func() { // systemd takes a reload during the start for done, and sends no signal.
+				if n, err := peer.LoadConfig(f.config); err == nil {
+					set(n.LogLevel)
+				}
+			}
 			heap.Bound()
-			err = daemon.Run(c.Context(), cfg, daemon.Options{Version: version, Log: log, Load: f.load, ConfigPath: f.config, Reloads: reloads})
+			err = daemon.Run(c.Context(), cfg, daemon.Options{Version: version, Log: log, Load: f.load, ConfigPath: f.config, Reloads: reloads, Started: started})
 			if errors.Is(err, daemon.ErrStartAgain) && c.Context().Err() == nil {
 				// The process keeps its ID, so that `systemctl start` returns only when the peer serves.
 				log.Info("starting again", "reason", err)

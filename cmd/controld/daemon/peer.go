@@ -51,6 +51,8 @@ import (
 type Peer struct {
 	local    *feature.Peer
 	features feature.List
+	// startReported is closed when systemd has been told that the start has ended.
+	startReported chan struct{}
 
 	// The components that the store, the servers and Run use directly.
 	addresses  *readdresspeer.State
@@ -89,6 +91,8 @@ type Options struct {
 	ConfigPath string
 	// Reloads asks for the file to be read again. It may be nil.
 	Reloads <-chan os.Signal
+	// Started, if set, is called when systemd has been told that the start has ended.
+	Started func()
 }
 
 // checked refuses a configuration that no peer starts with, and returns its profiles of the scheduler.
@@ -205,7 +209,7 @@ func run(ctx context.Context, cfg peer.Config, id peer.Identity, settings *sitec
 	if err != nil {
 		return err
 	}
-	p.settings, p.local.Live = settings, feature.NewLiveConfig(cfg)
+	p.settings, p.local.Live, p.startReported = settings, feature.NewLiveConfig(cfg), make(chan struct{})
 	starting, started := context.WithCancel(ctx)
 	defer started()
 	go systemd.ExtendStartTimeout(starting)
@@ -253,7 +257,7 @@ func run(ctx context.Context, cfg peer.Config, id peer.Identity, settings *sitec
 		part(task.Name, task.Run)
 	}
 	started()
-	part("start", p.reportStart)
+	part("start", func(ctx context.Context) error { return p.reportStart(ctx, o) })
 	part("raft", p.bootstrap)
 	apiDone := make(chan struct{})
 	part("api", func(ctx context.Context) error {
@@ -298,7 +302,7 @@ func taskScope(id peer.Identity, runtimeDir string) feature.Scope {
 
 // reportStart tells systemd that the start has ended. It waits until this peer serves, so that `systemctl restart` on one
 // peer after the other leaves a quorum serving. It does not wait for what only other hosts or an operator can bring about.
-func (p *Peer) reportStart(ctx context.Context) error {
+func (p *Peer) reportStart(ctx context.Context, o Options) error {
 	if p.local.Identity.Phase != peer.PhaseMember { // init and join have more steps to take after the start, and wait themselves.
 		systemd.Notify(daemon.SdNotifyReady)
 	}
@@ -306,6 +310,10 @@ func (p *Peer) reportStart(ctx context.Context) error {
 	p.local.Readiness.AwaitStart(ctx)
 	if ctx.Err() == nil {
 		systemd.Notify(daemon.SdNotifyReady)
+		close(p.startReported)
+		if o.Started != nil {
+			o.Started()
+		}
 	}
 	return nil
 }

@@ -50,13 +50,18 @@ func (p *Peer) settingsFeature(o Options, secrets *secretstore.Store) feature.Fe
 }
 
 func (p *Peer) followReloads(ctx context.Context, o Options) error {
-	for {
+	for started := p.startReported; ; {
+		var err error
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-o.Reloads:
+			err = p.settings.Reload(ctx)
+		case <-started: // systemd takes a reload during the start for done, and sends no signal.
+			started = nil
+			err = p.settings.ReloadIfEdited(ctx)
 		}
-		if err := p.settings.Reload(ctx); err != nil {
+		if err != nil {
 			p.local.Log.ErrorContext(journal.WithoutDeduplication(ctx), "configuration not reloaded", "error", peer.WithOwnershipHint(err, p.local.Config.StateDir))
 		}
 	}

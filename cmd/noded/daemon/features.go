@@ -24,7 +24,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 	checker := d.newHealthChecker(func() []health.Warning { return list.Warnings() })
 	checker.prober = d.newProber(checker)
 	hardener := &hardening.Manager{Node: n, Active: d.security, ProbeSourceChecks: d.podNetwork.ProbeSourceChecks}
-	reload := &reloader{node: n, onSignal: d.site.Retry, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads}
+	reload := &reloader{node: n, onSignal: d.site.Retry, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads, started: checker.startReported}
 	list = feature.List{
 		sitednsnode.Feature(n, d.dns, d.networks.Active),
 		agentFeature(n, d.agent),
@@ -62,7 +62,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 }
 
 func (d *daemon) newHealthChecker(featureWarnings func() []health.Warning) *healthChecker {
-	h := &healthChecker{api: d.api, featureWarnings: featureWarnings, statusCollector: statusCollector{
+	h := &healthChecker{api: d.api, startReported: make(chan struct{}), featureWarnings: featureWarnings, statusCollector: statusCollector{
 		node: d.node, validator: d.validator, certs: d.certs, networks: d.networks, addresses: d.addresses, supply: d.supply,
 		agent: d.agent, podNetwork: d.podNetwork, failureDetector: d.failureDetector, policy: d.policy,
 		dataplane: d.dataplane, loadBalancers: d.loadBalancers, dns: d.dns, storage: d.storage, csi: d.csi,

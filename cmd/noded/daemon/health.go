@@ -38,6 +38,7 @@ type healthChecker struct {
 	prober          *nodeprobe.Prober
 	featureWarnings func() []health.Warning
 	tracker         health.Tracker
+	startReported   chan struct{} // closed when systemd has been told that the start has ended
 }
 
 func (h *healthChecker) feature() feature.Feature {

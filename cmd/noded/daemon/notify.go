@@ -33,6 +33,7 @@ func (h *healthChecker) notifySystemd(ctx context.Context) {
 				ready = true
 				t.Reset(every)
 				_, _ = systemd.SdNotify(false, systemd.SdNotifyReady)
+				close(h.startReported)
 			}
 			if interval > 0 {
 				_, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog)

@@ -26,6 +26,8 @@ type reloader struct {
 	dataplane *dataplane.Dataplane
 	podCIDRs  networks.Ranges
 	signals   <-chan os.Signal
+	// started is closed when systemd has been told that the start has ended.
+	started <-chan struct{}
 	// onSignal is called after each reload that the operator has asked for.
 	onSignal func()
 
@@ -33,15 +35,26 @@ type reloader struct {
 }
 
 func (r *reloader) run(ctx context.Context) {
-	for {
+	for started := r.started; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.signals:
-			_ = r.reload(ctx) // It logs its error.
-			r.onSignal()
+		case <-started: // systemd takes a reload during the start for done, and sends no signal.
+			if started = nil; !r.isEdited() {
+				continue
+			}
 		}
+		_ = r.reload(ctx) // It logs its error.
+		r.onSignal()
 	}
+}
+
+// isEdited reports whether a reload would change a setting.
+func (r *reloader) isEdited() bool {
+	next, err := r.node.LoadConfig()
+	current := r.node.Config()
+	return err == nil && (next.LogLevel != current.LogLevel || !sameProxyConfig(current.Proxy, next.Proxy))
 }
 
 // reload applies the settings that can change at runtime: the log level and the proxy settings. After an error, nothing

@@ -45,6 +45,26 @@ func (m *Manager) Reload(ctx context.Context) error {
 	return nil
 }
 
+// ReloadIfEdited is Reload if controld.yaml, or a file that it names, has changed since it was read.
+func (m *Manager) ReloadIfEdited(ctx context.Context) error {
+	if m.path == "" {
+		return nil
+	}
+	file, err := siteconfig.ReadHostFile(m.path)
+	if err != nil {
+		return err
+	}
+	file.Config.StateDir = m.config.StateDir
+	if haveSameSettings(file.Lines(), m.resolve().lines) {
+		return nil
+	}
+	return m.Reload(ctx)
+}
+
+func haveSameSettings(a, b siteconfig.Lines) bool {
+	return maps.EqualFunc(a, b, func(a, b siteconfig.Line) bool { return a.Setting.Equal(b.Setting) })
+}
+
 // takeFile replaces this peer's lines, unless their edits are wrong.
 func (m *Manager) takeFile(file siteconfig.HostFile) error {
 	lines, before := file.Lines(), m.resolve()
@@ -96,7 +116,7 @@ func (m *Manager) rereadFiles() {
 	file, before := m.file, m.resolveLocked()
 	m.mu.Unlock()
 	lines := before.lines.WithReloadedFiles(file.Lines())
-	if maps.EqualFunc(lines, before.lines, func(a, b siteconfig.Line) bool { return a.Setting.Equal(b.Setting) }) {
+	if haveSameSettings(lines, before.lines) {
 		return
 	}
 	if m.check(before.Stored, before.state.Resolve(m.id.ID, lines).Wanted) != nil {

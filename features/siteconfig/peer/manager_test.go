@@ -202,6 +202,23 @@ func TestEdit_AppliesLocallyWithoutAQuorum(t *testing.T) {
 	}
 }
 
+// systemd drops a reload that arrives during the start.
+func TestReloadIfEdited_TakesAnEditMadeDuringTheStart(t *testing.T) {
+	s := newSite(t, t)
+	a, b := s.add(map[string]string{"backupKeep": "3"}), s.add(nil)
+	s.startAll()
+	must(t, a.process.ReloadIfEdited(t.Context()))
+	if a.process.reloaded {
+		t.Error("an unchanged file was reloaded")
+	}
+	a.edit("backupKeep", "5")
+	must(t, a.process.ReloadIfEdited(t.Context()))
+	s.converge()
+	if got := b.config().BackupKeep; got != 5 {
+		t.Errorf("got backupKeep %d on the other peer, want 5", got)
+	}
+}
+
 func TestChange_RefusedOrDryRunChangesNothing(t *testing.T) {
 	s := newSite(t, t)
 	h := s.add(nil)
