@@ -18,6 +18,8 @@ import (
 	"github.com/tripod-cluster/tripod/features/disks/loop"
 )
 
+const backupDirPrefix = ".new-backup-"
+
 var _ backuppool.Pool = (*Pool)(nil)
 
 // LockSource locks a volume for a backup. A pod that needs an unused volume cancels the copying of its data.
@@ -80,7 +82,7 @@ func (c *backupCopy) reserve(ctx context.Context) (_ backuppool.Copy, estimate t
 	if err != nil {
 		return nil, 0, err
 	}
-	if c.dir, err = os.MkdirTemp(c.pool.cfg.Dir, ".new-backup-"); err != nil {
+	if c.dir, err = os.MkdirTemp(c.pool.cfg.Dir, backupDirPrefix); err != nil {
 		return nil, 0, err
 	}
 	if c.file, err = os.OpenFile(filepath.Join(c.dir, "disk"), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600); err != nil {

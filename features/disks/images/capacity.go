@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -126,6 +127,7 @@ func (u *poolUsage) addFile(kind, name string, withShared bool) error {
 	if kind == "" {
 		m.Sparse = held < f.Size // its volume.json is written last
 	}
+	isBackup := strings.HasPrefix(filepath.Base(filepath.Dir(name)), backupDirPrefix)
 	// Blocks that a source shares with a copy are accounted for when the copy is counted.
 	if withShared && (kind == "" || m.From != disks.Source{}) {
 		n, err := sharedBytes(name)
@@ -135,9 +137,12 @@ func (u *poolUsage) addFile(kind, name string, withShared bool) error {
 		held = max(held-n, 0)
 	}
 	u.totalFileSize += f.Size
-	if m.Sparse {
+	switch {
+	case isBackup: // It grows only by Pool.backupBytes.
+		u.sparseSizes, u.sparseAllocated = u.sparseSizes+held, u.sparseAllocated+held
+	case m.Sparse:
 		u.sparseSizes, u.sparseAllocated = u.sparseSizes+f.Size, u.sparseAllocated+held
-	} else {
+	default:
 		u.reserved, u.reservationShortfall = u.reserved+held, u.reservationShortfall+f.Size-held
 	}
 	switch kind {
@@ -177,6 +182,7 @@ func (p *Pool) computeSpace() (poolSpace, error) {
 	if err != nil {
 		return poolSpace{}, err
 	}
+	u.sparseSizes += p.backupBytes.Load()
 	s := poolSpace{
 		poolUsage: u, diskSize: int64(st.Blocks) * st.Bsize, diskAvailable: int64(st.Bavail) * st.Bsize,
 		overcommitRatio: int64(p.cfg.OvercommitRatio), isExt4: st.Type == unix.EXT4_SUPER_MAGIC,

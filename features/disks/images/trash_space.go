@@ -79,6 +79,11 @@ func (p *Pool) reclaimTrash(isEnough func(freed int64) bool) (bool, error) {
 		return p.eraseTrashed(disks.NameOf(v.Handle))
 	}
 	var freed int64
+	defer func() {
+		if freed > 0 {
+			p.awaitFreedBlocks()
+		}
+	}()
 	withShared := p.checkReflink() == nil
 	for _, reclaim := range []func(disks.TrashedVolume) error{p.releaseUnwrittenBlocks, erase} {
 		for _, v := range all {
@@ -104,6 +109,16 @@ func (p *Pool) reclaimTrash(isEnough func(freed int64) bool) (bool, error) {
 		return true, nil
 	}
 	return false, listErr
+}
+
+// awaitFreedBlocks keeps the next measurement from erasing another volume. btrfs reports freed blocks only after a commit.
+func (p *Pool) awaitFreedBlocks() {
+	if st, err := p.statfs(); err != nil || st.Type != unix.BTRFS_SUPER_MAGIC {
+		return
+	}
+	if dir, err := os.Open(p.cfg.Dir); err == nil {
+		_ = errors.Join(unix.Syncfs(int(dir.Fd())), dir.Close()) // The pool's status reports a failing disk.
+	}
 }
 
 // releaseUnwrittenBlocks does not change the content, because such blocks read as zeros.

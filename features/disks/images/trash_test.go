@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/api/disks"
+	"github.com/tripod-cluster/tripod/features/disks/backuppool"
 	"github.com/tripod-cluster/tripod/features/disks/disktest"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
@@ -251,5 +252,27 @@ func TestProtectWrites_MakesRoomForSparseVolumes(t *testing.T) {
 	}
 	if got := trashedNames(t, p); len(got) != 0 {
 		t.Errorf("got the trash %v, want its space free for the sparse volume", got)
+	}
+}
+
+func TestTrash_SurvivesTheBackupOfAMostlyEmptyVolume(t *testing.T) {
+	p := newPool(t, disktest.Disk(t, "ext4", 128*mib))
+	writeWholeVolume(t, p, "deleted", 24*mib)
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "large", Size: 64 * mib}))
+	if err := p.MoveToTrash(t.Context(), "default/deleted", disks.Binding{}); err != nil {
+		t.Fatal(err)
+	}
+	source := must[backuppool.Source](t)(p.LockSource(t.Context(), "large"))
+	defer source.Unlock()
+	backup, _, err := source.Reserve(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = p.Create(t.Context(), disks.VolumeSpec{Name: "small", Size: 4 * mib})
+	if err := errors.Join(err, p.ProtectWrites(), backup.Remove(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	if got := trashedNames(t, p); len(got) != 1 {
+		t.Errorf("got the trash %v, want the deleted volume", got)
 	}
 }
