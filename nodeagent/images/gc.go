@@ -17,6 +17,9 @@ import (
 const (
 	gcAbove = 85 // percent of the image file system in use at which removal begins
 	gcBelow = 80 // percent it is brought down to
+	// gcEarlierForTrash lowers both percentages while there are deleted volumes. Those are erased just below gcAbove, and
+	// unlike an image, they cannot be fetched again.
+	gcEarlierForTrash = 5
 )
 
 // Collector removes images that nobody uses when the disk fills up.
@@ -25,6 +28,8 @@ type Collector struct {
 	// VolumeSpace returns the bytes of a directory's file system that are reserved for persistent volumes.
 	// The percentages refer to the rest. nil: none.
 	VolumeSpace func(dir string) uint64
+	// TrashSpace, if set, returns the part of VolumeSpace that deleted volumes occupy.
+	TrashSpace func(dir string) uint64
 
 	mu    sync.Mutex
 	there map[string]bool // IDs, at the last call; nil: there was none
@@ -77,13 +82,17 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 		volumes := min(c.VolumeSpace(mount), used)
 		capacity, used = capacity-volumes, used-volumes
 	}
-	if !all && (capacity == 0 || used*100 < capacity*gcAbove) {
+	above, below := uint64(gcAbove), uint64(gcBelow)
+	if c.TrashSpace != nil && c.TrashSpace(mount) > 0 {
+		above, below = above-gcEarlierForTrash, below-gcEarlierForTrash
+	}
+	if !all && (capacity == 0 || used*100 < capacity*above) {
 		return 0, nil
 	}
 	removed := 0
 	var errs []error
 	for _, im := range garbage(list, containers, keep) {
-		if !all && used*100 < capacity*gcBelow {
+		if !all && used*100 < capacity*below {
 			break
 		}
 		if err := svc.RemoveImage(ctx, &runtimeapi.ImageSpec{Image: im.Id}); err != nil {

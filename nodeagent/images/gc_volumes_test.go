@@ -16,3 +16,18 @@ func TestCollect_PercentagesExcludeSpaceReservedForVolumes(t *testing.T) {
 		}
 	}
 }
+
+func TestCollect_RemovesImagesBeforeTheTrashGivesWay(t *testing.T) {
+	for trash, want := range map[uint64]int{0: 1, 10: 0} {
+		svc := &store{have: map[string]bool{"unused": true}}
+		c := Collector{Images: svc, TrashSpace: func(string) uint64 { return trash }, usage: func(string) (uint64, uint64, error) { return 100, 82, nil }}
+		for range 2 {
+			if _, err := c.Collect(t.Context(), nil, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := len(svc.have); got != want {
+			t.Errorf("with %d bytes in the trash: got %d images left, want %d", trash, got, want)
+		}
+	}
+}

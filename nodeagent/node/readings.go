@@ -121,7 +121,7 @@ func (m *Manager) readDiskSpace(fs, dir string) []Reading {
 	block := uint64(st.Bsize)
 	left, all := st.Bavail*block, st.Blocks*block
 	all -= min(m.bytesReservedForVolumes(dir), all-min(left, all))
-	if trash := m.bytesInTrash(dir); trash > 0 {
+	if trash := m.cfg.Eviction.BytesInTrash(dir); trash > 0 {
 		m.reclaimTrash(fs+bytesAvailableSuffix, dir, left, all)
 		left, all = left+trash, max(all, left+trash)
 	}

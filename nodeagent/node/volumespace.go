@@ -19,12 +19,12 @@ func (m *Manager) bytesReservedForVolumes(dir string) uint64 {
 	return m.cfg.Eviction.VolumeSpace(dir)
 }
 
-// bytesInTrash returns the part of bytesReservedForVolumes that belongs to deleted volumes.
-func (m *Manager) bytesInTrash(dir string) uint64 {
-	if m.cfg.Eviction.Trash == nil {
+// BytesInTrash returns the part of VolumeSpace that belongs to deleted volumes.
+func (e Eviction) BytesInTrash(dir string) uint64 {
+	if e.Trash == nil {
 		return 0
 	}
-	return m.cfg.Eviction.Trash.TrashOn(dir)
+	return e.Trash.TrashOn(dir)
 }
 
 // reclaimTrash keeps the space that is really available above the thresholds of a signal.
@@ -50,7 +50,7 @@ func (m *Manager) advertisedAllocatable() v1.ResourceList {
 	}
 	all := uint64(size.Value())
 	reserved := m.bytesReservedForVolumes(m.cfg.RootDir)
-	rest := all - min(reserved-min(m.bytesInTrash(m.cfg.RootDir), reserved), all)
+	rest := all - min(reserved-min(m.cfg.Eviction.BytesInTrash(m.cfg.RootDir), reserved), all)
 	if rest < all {
 		taken := all - rest + m.cfg.EvictionHard.Left("nodefs"+bytesAvailableSuffix, rest)
 		out[name] = less(m.ForPods()[name], *resource.NewQuantity(int64(taken), resource.BinarySI))
