@@ -20,11 +20,12 @@ func TestNodedPurge_KeepsOnlyVolumes(t *testing.T) {
 	}
 	for file, keeps := range map[string]bool{
 		"var/lib/noded/disks/volumes/pvc-1/disk": true, "var/lib/noded/disks/snapshots/s/disk": true,
-		"var/lib/noded/disks/pool.json": false, "var/lib/noded/pods/x/f": false, "etc/noded/joined.json": false,
+		"var/lib/noded/disks/trash/pvc-2/disk": true,
+		"var/lib/noded/disks/pool.json":        false, "var/lib/noded/pods/x/f": false, "etc/noded/joined.json": false,
 		"var/lib/noded/networks.json": false, "var/lib/noded/.bgp.json.1": false,
 	} {
 		root := t.TempDir()
-		for _, dir := range []string{"var/lib/noded/disks/volumes", "var/lib/noded/disks/snapshots", "var/lib/kubelet/plugins/disks.tripod.dev", "var/lib/kubelet/plugins_registry",
+		for _, dir := range []string{"var/lib/noded/disks/volumes", "var/lib/noded/disks/snapshots", "var/lib/noded/disks/trash", "var/lib/kubelet/plugins/disks.tripod.dev", "var/lib/kubelet/plugins_registry",
 			"var/lib/kubelet/pods", "etc/noded", filepath.Dir(file)} {
 			if err := os.MkdirAll(filepath.Join(root, dir), 0o700); err != nil {
 				t.Fatal(err)

@@ -40,6 +40,7 @@ func TestUdevRules_HideVolumesAndNothingElse(t *testing.T) {
 		{"{loop/backing_file}", "/var/lib/noded/disks/volumes/pvc-0a1b-1/disk", true},
 		{"{loop/backing_file}", "/srv/volumes/machine/disk", false},
 		{"{DM_LV_NAME}", "vol-pvc-0a1b", true},
+		{"{DM_LV_NAME}", "trash-pvc-0a1b", true},
 		{"{DM_LV_NAME}", "vol-root", false},
 		{"{pool_ns}", "pvc-0a1b", true},
 		{"{pool_ns}", "backup-x7", true},

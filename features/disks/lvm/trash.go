@@ -47,7 +47,7 @@ func (p *Pool) describeTrash(trash []logicalVolume) (all []disks.TrashedVolume) 
 func (p *Pool) MoveToTrash(ctx context.Context, handle string, binding disks.Binding) error {
 	name := disks.NameOf(handle)
 	return p.deleteVolume(ctx, volumePrefix+name, func(v logicalVolume) error {
-		if v.incomplete || v.toVolume().Blank {
+		if isEmpty := v.neverOpened && v.source == (disks.Source{}) && v.fill == ""; isEmpty || v.incomplete || v.toVolume().Blank {
 			return p.removeLV(ctx, v.name)
 		}
 		record, err := json.Marshal(disks.NewTrashRecord(binding))
@@ -55,6 +55,9 @@ func (p *Pool) MoveToTrash(ctx context.Context, handle string, binding disks.Bin
 			return err
 		}
 		if _, err := p.runLVM(ctx, "lvchange", "-an", p.path(v.name)); err != nil { // This fails while the volume is in use.
+			return err
+		}
+		if _, err := p.runLVM(ctx, "lvchange", "-ky", p.path(v.name)); err != nil { // It stays inactive after a reboot.
 			return err
 		}
 		args := []string{"lvchange", "--addtag", tagTrash + base64.RawURLEncoding.EncodeToString(record)}
@@ -87,7 +90,10 @@ func (p *Pool) Undelete(ctx context.Context, handle string) error {
 	if !s.hasTrashed(name) {
 		return disks.ErasedError(handle)
 	}
-	_, err = p.runLVM(ctx, "lvrename", p.cfg.Group, trashPrefix+name, volumePrefix+name)
+	if _, err := p.runLVM(ctx, "lvrename", p.cfg.Group, trashPrefix+name, volumePrefix+name); err != nil {
+		return err
+	}
+	_, err = p.runLVM(ctx, "lvchange", "-kn", p.path(volumePrefix+name))
 	return err
 }
 
