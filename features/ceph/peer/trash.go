@@ -133,7 +133,7 @@ func (a attacher) maintainTrash(ctx context.Context) {
 }
 
 // eraseDueTrash acts only on a shortage that the previous round has seen too, because Ceph's statistics are incomplete for
-// a moment after its manager has started.
+// a moment after its manager has started. It also waits while a shortage shrinks, because CephFS frees space in the background.
 func (a attacher) eraseDueTrash(ctx context.Context, lastShortages map[string]int64) error {
 	previous := maps.Clone(lastShortages)
 	clear(lastShortages)
@@ -154,7 +154,10 @@ func (a attacher) eraseDueTrash(ctx context.Context, lastShortages map[string]in
 	}
 	shortages, err := c.shortages(ctx)
 	for class, bytes := range shortages {
-		lastShortages[class], shortages[class] = bytes, min(bytes, previous[class])
+		lastShortages[class], shortages[class] = bytes, previous[class]
+		if bytes < previous[class] {
+			shortages[class] = 0
+		}
 	}
 	all := describeTrash(records)
 	for _, v := range dueTrash(all, a.Provisioner.trashExpiry.Expired(all), records, shortages) {
@@ -203,13 +206,13 @@ func dueTrash(all, expired []disks.TrashedVolume, records map[string]ceph.TrashR
 	var freed int64
 	var others []disks.TrashedVolume
 	for _, v := range all {
-		if isExpired[v.Handle] || records[disks.NameOf(v.Handle)].Erasing {
+		switch {
+		case records[disks.NameOf(v.Handle)].Erasing: // Its erasure may keep failing, which must not stop the others.
 			due = append(due, v)
-		} else {
+		case isExpired[v.Handle]:
+			due, freed = append(due, v), freed+v.Size
+		default:
 			others = append(others, v)
-		}
-		if isExpired[v.Handle] { // An erasure that keeps failing must not stop the others.
-			freed += v.Size
 		}
 	}
 	for _, v := range others {

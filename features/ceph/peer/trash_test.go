@@ -24,6 +24,7 @@ func TestProperty_CephErasesOnlyWhatItNeeds(t *testing.T) {
 			records[fmt.Sprint("v", i)] = ceph.TrashRecord{
 				TrashRecord: disks.TrashRecord{Deleted: time.Unix(int64(i), 0)},
 				Volume:      ceph.VolumeRecord{Pool: rapid.SampledFrom(classes).Draw(t, "class"), Size: rapid.Int64Range(1, 10).Draw(t, "size")},
+				Erasing:     rapid.IntRange(0, 4).Draw(t, "erasing") == 4,
 			}
 		}
 		shortages := rapid.MapOf(rapid.SampledFrom(classes), rapid.Int64Range(0, 30)).Draw(t, "shortages")
@@ -33,10 +34,11 @@ func TestProperty_CephErasesOnlyWhatItNeeds(t *testing.T) {
 		var freed int64
 		for i, v := range all {
 			isDue := slices.ContainsFunc(due, func(d disks.TrashedVolume) bool { return d.Handle == v.Handle })
-			if want := i < expired || freed < shortages[records[disks.NameOf(v.Handle)].Volume.Pool]; isDue != want {
+			record := records[disks.NameOf(v.Handle)]
+			if want := record.Erasing || i < expired || freed < shortages[record.Volume.Pool]; isDue != want {
 				t.Fatalf("%s after %d freed bytes: got erased=%t, want %t", v.Handle, freed, isDue, want)
 			}
-			if isDue {
+			if isDue && !record.Erasing {
 				freed += v.Size
 			}
 		}
