@@ -43,6 +43,8 @@ type Binding struct {
 	StorageClass     string   `json:"storageClass,omitempty"`
 	AccessModes      []string `json:"accessModes,omitempty"`
 	MountOptions     []string `json:"mountOptions,omitempty"`
+	// EraseOnDelete is the value of the PV's own EraseAnnotation.
+	EraseOnDelete string `json:"eraseOnDelete,omitempty"`
 }
 
 // TrashRecord is stored with a volume in the trash, so that a restore of the cluster does not affect it.

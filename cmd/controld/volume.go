@@ -88,7 +88,7 @@ func describeUnread(listing trashapi.Listing) string {
 			reasons = append(reasons, fmt.Sprintf("and %d more", len(listing.Unread)-shown))
 			break
 		}
-		reasons = append(reasons, fmt.Sprintf("cannot read the trash of %s: %s", location, listing.Unread[location]))
+		reasons = append(reasons, fmt.Sprintf("the trash of %s cannot be read (%s)", location, listing.Unread[location]))
 	}
 	return strings.Join(reasons, "; ")
 }

@@ -158,6 +158,10 @@ func (u undeletion) findVolume(ctx context.Context) (trashapi.Volume, error) {
 	if _, isAmbiguous := errors.AsType[*ambiguousVolumeError](err); isAmbiguous {
 		return v, fmt.Errorf("add --volume, because %w", err)
 	}
+	if err == nil && len(listing.Unread) > 0 {
+		return v, fmt.Errorf("PVC %s may have had another volume than %s on %s, because %s. If that is the right one, add --volume %[2]s",
+			u.key(), v.Name(), v.Location, describeUnread(listing))
+	}
 	return v, err
 }
 

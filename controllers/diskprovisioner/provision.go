@@ -332,6 +332,9 @@ func persistentVolume(a claimState, node string, created *csi.Volume) *corev1.Pe
 	if ptr.Deref(a.claim.Spec.VolumeMode, corev1.PersistentVolumeFilesystem) == corev1.PersistentVolumeFilesystem {
 		v.Spec.CSI.FSType = a.class.Parameters[disks.ParameterFSType]
 	}
+	if a.class.Annotations[disks.EraseAnnotation] == "true" {
+		v.Annotations[classErasedAnnotation] = "true"
+	}
 	if isEphemeral(a.claim) {
 		v.Annotations[disks.EraseAnnotation] = "true"
 	}

@@ -20,6 +20,9 @@ import (
 	"github.com/tripod-cluster/tripod/api/disks"
 )
 
+// classErasedAnnotation marks a PV whose StorageClass had disks.EraseAnnotation when the PV was created.
+const classErasedAnnotation = disks.Driver + "/class-erases-on-delete"
+
 // removeVolume moves the volume of a PV to the trash, or erases it if the PV or its class asks for that.
 func (c *controller) removeVolume(ctx context.Context, v *corev1.PersistentVolume, location string) error {
 	if c.skipsTrash(v) {
@@ -36,6 +39,7 @@ func (c *controller) removeVolume(ctx context.Context, v *corev1.PersistentVolum
 // BindingOf returns what the trash records of a PV.
 func BindingOf(v *corev1.PersistentVolume) disks.Binding {
 	binding := disks.Binding{PersistentVolume: v.Name, StorageClass: v.Spec.StorageClassName, MountOptions: v.Spec.MountOptions}
+	binding.EraseOnDelete = v.Annotations[disks.EraseAnnotation]
 	if ref := v.Spec.ClaimRef; ref != nil {
 		binding.Claim = ref.Namespace + "/" + ref.Name
 	}
@@ -53,7 +57,10 @@ func (c *controller) skipsTrash(v *corev1.PersistentVolume) bool {
 		return true
 	}
 	class, err := c.classes.Get(v.Spec.StorageClassName)
-	return err == nil && class.Annotations[disks.EraseAnnotation] == "true"
+	if err != nil { // A chart deletes its class together with its PVCs.
+		return v.Annotations[classErasedAnnotation] == "true"
+	}
+	return class.Annotations[disks.EraseAnnotation] == "true"
 }
 
 // isEphemeral reports whether a PVC belongs to a generic ephemeral volume. Such volumes come and go so often that they
@@ -158,6 +165,9 @@ func UndeletedPV(location string, v disks.TrashedVolume, namespace, claim string
 	}
 	pv := persistentVolume(a, location, &csi.Volume{VolumeId: v.Handle, CapacityBytes: v.Size})
 	pv.Finalizers = nil // The PV gets its finalizer when it is bound. Until then, deleting it leaves the volume alone.
+	if v.EraseOnDelete != "" {
+		pv.Annotations[disks.EraseAnnotation] = "false" // Only a value other than true lets a volume reach the trash.
+	}
 	names := []string{v.PersistentVolume, disks.NameOf(v.Handle), fmt.Sprintf("undeleted-%x", sha256.Sum256([]byte(location+"/"+v.Handle)))[:42]}
 	pv.Name = names[slices.IndexFunc(names, func(name string) bool { return len(validation.IsDNS1123Subdomain(name)) == 0 })]
 	return pv
