@@ -57,6 +57,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"tripod/captures":          {"features/ceph", "CaptureRecord"},
 	"tripod/owner":             {"features/ceph", "OwnerRecord"},
 	"tripod/snapshots":         {"features/ceph", "SnapshotRecord"},
+	"tripod/trash":             {"features/ceph", "TrashRecord"},
 	"tripod/volumes":           {"features/ceph", "VolumeRecord"},
 	"/run/tripod-ceph/ID.json": {"features/ceph/node", "attachment"},
 
