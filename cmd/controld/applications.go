@@ -75,8 +75,12 @@ runs this command when it is installed.`,
 		Use:   "remove NAME",
 		Short: "Remove an application from this peer",
 		Long: `Remove the application's manifests from this peer. When no peer has them any
-more, the cluster deletes the application's objects, except for namespaces, PVCs
-and CRDs. An application package runs this command when it is removed.`,
+more, the cluster deletes the application's objects, except for namespaces, PVCs,
+CRDs and objects that another application has. Files that no package installed
+are moved to a hidden directory beside them.
+
+Deleting or renaming a manifest file deletes no object: run this command
+afterwards. An application package runs it when it is removed.`,
 		Example: `  controld applications remove shop
   controld applications remove shop --no-hooks`,
 		ValidArgsFunction: cli.Positional(completeApplications),

@@ -50,12 +50,12 @@ func TestManifestWatcher_SeveralPeers(t *testing.T) {
 		} else {
 			must(t, os.WriteFile(file, []byte(text), 0o600))
 		}
-		must(t, watcher.SyncAll(t.Context(), ""))
+		must(t, watcher.SyncAll(t.Context()))
 	}
 	want := func(step, wantText string) {
 		t.Helper()
 		for _, watcher := range []*ManifestWatcher{a, b, c} {
-			must(t, watcher.SyncAll(t.Context(), ""))
+			must(t, watcher.SyncAll(t.Context()))
 		}
 		all, err := List(t.Context(), api)
 		must(t, err)
@@ -80,7 +80,7 @@ func TestManifestWatcher_SeveralPeers(t *testing.T) {
 	save(a, "-")
 	want("while one has it", "blue")
 	must(t, os.RemoveAll(b.Dir))
-	if err := b.SyncAll(t.Context(), ""); !errors.Is(err, os.ErrNotExist) {
+	if err := b.SyncAll(t.Context()); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a missing directory: got %v, want %v", err, os.ErrNotExist)
 	}
 	must(t, os.Mkdir(b.Dir, 0o700))
@@ -89,6 +89,6 @@ func TestManifestWatcher_SeveralPeers(t *testing.T) {
 	delete(peers, "2")
 	b = c
 	want("when that peer is lost", "grün")
-	must(t, c.SyncAll(t.Context(), "shop"))
+	must(t, c.Remove(t.Context(), "shop", false))
 	want("removed by name", "")
 }

@@ -98,6 +98,7 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.removeDuplicates(records)
 	maps.DeleteFunc(c.attemptByApplication, func(name string, a *attempt) bool {
 		return needsNoReconcile(records[name]) || records[name].Stamp != a.stamp
 	})

@@ -144,7 +144,7 @@ func (c *testCluster) writeManifestFile(name string, documents ...string) {
 
 func (c *testCluster) syncDirectory() {
 	c.Helper()
-	must(c.T, c.watcher.SyncAll(c.Context(), ""))
+	must(c.T, c.watcher.SyncAll(c.Context()))
 	c.settle()
 }
 
@@ -154,10 +154,22 @@ func (c *testCluster) install(name string, documents ...string) {
 	c.syncDirectory()
 }
 
-func (c *testCluster) uninstall(name string) {
+// uninstall deletes a file, and then removes its application by name.
+func (c *testCluster) uninstall(file string) {
 	c.Helper()
-	must(c.T, os.Remove(c.manifestPath(name)))
-	c.syncDirectory()
+	must(c.T, os.Remove(c.manifestPath(file)))
+	c.remove(strings.TrimSuffix(file, ".yaml"))
+}
+
+func (c *testCluster) remove(name string) {
+	c.Helper()
+	must(c.T, c.watcher.Remove(c.Context(), name, false))
+	c.settle()
+}
+
+func (c *testCluster) rename(from, to string) {
+	c.Helper()
+	must(c.T, os.Rename(c.manifestPath(from), c.manifestPath(to)))
 }
 
 // status returns a zero Status for an application that the cluster does not have.

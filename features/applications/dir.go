@@ -25,6 +25,8 @@ import (
 
 // entry is one application in the applications directory: a file or a subdirectory.
 type entry struct {
+	// paths are at the top of the applications directory.
+	paths []string
 	files []string
 	dirs  []string
 	// modTimeNanos is the latest modification time of the files, in nanoseconds since 1970.
@@ -34,13 +36,7 @@ type entry struct {
 	fileMetadataHash string
 	// fileModesAndOwners lists the files' modes and owners, so that fixing them triggers a new sync.
 	fileModesAndOwners string
-	// ignoredFiles lists the files that may have been manifests, such as db.yaml.bak if there is no db.yaml.
-	ignoredFiles []string
-	// ignoredFilesHash is like fileMetadataHash, so that a change of those files can clear a suspected rename.
-	ignoredFilesHash string
-	// possibleRenames has an element for each combination of the first maxCombinedRenames ignored files.
-	possibleRenames []possibleRename
-	err             error
+	err                error
 }
 
 var manifestExtensions = []string{".yaml", ".yml", ".json"}
@@ -85,14 +81,24 @@ func scanDirectory(dir string) (map[string]entry, error) {
 			name = strings.TrimSuffix(name, filepath.Ext(name))
 		}
 		e := all[name]
-		e.err = errors.Join(e.err, ValidName(name), e.addPath(path, path, maxDirectoryDepth))
+		e.paths = append(e.paths, path)
+		e.err = errors.Join(e.err, ValidName(name), e.addPath(path, maxDirectoryDepth))
 		all[name] = e
 	}
 	return all, nil
 }
 
-// addPath adds the manifests at path, and hashes them as if they were at originalPath.
-func (e *entry) addPath(path, originalPath string, depth int) error {
+// Paths returns the files and directories at the top of dir that make up an application. A missing dir has none.
+func Paths(dir, name string) ([]string, error) {
+	entries, err := scanDirectory(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return entries[name].paths, err
+}
+
+// addPath adds the manifests at path.
+func (e *entry) addPath(path string, depth int) error {
 	fi, err := os.Stat(path)
 	switch {
 	case err != nil && depth < maxDirectoryDepth && !isManifest(path) && hasVanished(path): // such as a temporary file
@@ -100,24 +106,19 @@ func (e *entry) addPath(path, originalPath string, depth int) error {
 		return err
 	case depth == 0:
 		return fmt.Errorf("%s is nested too deeply", path)
-	case fi.Mode().IsRegular() && isManifest(originalPath):
+	case fi.Mode().IsRegular() && isManifest(path):
 		e.files = append(e.files, path)
 		e.modTimeNanos = max(e.modTimeNanos, fi.ModTime().UnixNano())
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
 			e.fileModesAndOwners += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
 		}
-		e.fileMetadataHash = extendHash(e.fileMetadataHash, originalPath, fi)
-		for i, r := range e.possibleRenames {
-			e.possibleRenames[i].earlierHash = extendHash(r.earlierHash, originalPath, fi)
-		}
-	case fi.Mode().IsRegular():
-		e.addIgnoredFile(path, fi)
+		e.fileMetadataHash = extendHash(e.fileMetadataHash, path, fi)
 	case fi.IsDir():
 		e.dirs = append(e.dirs, path)
 		names, err := os.ReadDir(path)
 		for _, n := range names {
 			if !strings.HasPrefix(n.Name(), ".") && n.Name() != "lost+found" {
-				err = errors.Join(err, e.addPath(filepath.Join(path, n.Name()), filepath.Join(originalPath, n.Name()), depth-1))
+				err = errors.Join(err, e.addPath(filepath.Join(path, n.Name()), depth-1))
 			}
 		}
 		return err
@@ -154,9 +155,9 @@ func explainPermissionError(err error) error {
 	return err
 }
 
-// readManifests parses the entry's files and returns their objects as compressed YAML. It calls warn for each file
-// of which a part is ignored.
-func (e entry) readManifests(warn func(string)) ([]byte, error) {
+// readManifests parses the entry's files, which are below dir. It calls warn for each file of which a part is ignored.
+func (e entry) readManifests(dir string, warn func(string)) (change, error) {
+	index := fileIndex{Stamp: e.fileMetadataHash}
 	var all []*unstructured.Unstructured
 	var parser manifest.Parser
 	size, version := int64(0), ""
@@ -165,46 +166,44 @@ func (e entry) readManifests(warn func(string)) ([]byte, error) {
 			size += fi.Size()
 		}
 		if size > maxManifestSize {
-			return nil, fmt.Errorf("the manifests are larger than %d MiB", maxManifestSize>>20)
+			return change{}, fmt.Errorf("the manifests are larger than %d MiB", maxManifestSize>>20)
 		}
 		text, err := inputlimit.Manifests.ReadFile(name)
 		if err != nil {
-			return nil, explainPermissionError(err)
+			return change{}, explainPermissionError(err)
 		}
 		objects, err := parser.Parse(text)
 		if err == nil && len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))) == 0 { // a full disk or a power failure can leave an empty file
-			err = errors.New("the file is empty: remove it to prune its objects")
+			err = errors.New("the file is empty: put its content back, or write a comment into it if it is to have no objects")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
+			return change{}, fmt.Errorf("%s: %w", name, err)
 		}
 		if err := yamlfile.CheckManifests(text); err != nil {
 			warn(fmt.Sprintf("%s: %.2000v", name, err))
 		}
+		relative, err := filepath.Rel(dir, name)
+		if err != nil {
+			return change{}, err
+		}
+		index.Files = append(index.Files, indexedFile{Name: relative, Objects: len(objects)})
 		all, version = append(all, objects...), cmp.Or(version, VersionOf(text))
 	}
 	if len(all) == 0 {
-		return nil, errors.New("the application has no objects: remove it to prune its previous objects")
+		return change{}, errors.New("the application has no objects: put them back, or delete it with `controld applications remove`")
 	}
 	if _, err := decodeRenderedChart(all); err != nil {
-		return nil, err
+		return change{}, err
 	}
 	text, err := Format(all)
 	if err != nil {
-		return nil, err
+		return change{}, err
 	}
-	return compress(WithVersion(text, version))
+	manifests, err := compress(WithVersion(text, version))
+	return change{manifests: manifests, index: index}, err
 }
 
-// ignoredFilesFingerprint changes with the ignored files that may have been manifests.
-func ignoredFilesFingerprint(entries map[string]entry) (state string) {
-	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += entries[name].ignoredFilesHash
-	}
-	return state
-}
-
-// fingerprint changes whenever the manifests of a scan do. It leaves out the ignored files, which may never be at rest.
+// fingerprint changes whenever the manifests of a scan do.
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {

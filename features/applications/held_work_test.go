@@ -109,7 +109,7 @@ func TestSync_CopiedLedgerHoldsNoJob(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.installShop()
 		c.peers["copy"] = "second"
-		must(c.T, c.newWatcher("copy", c.watcher.Dir).SyncAll(c.Context(), ""))
+		must(c.T, c.newWatcher("copy", c.watcher.Dir).SyncAll(c.Context()))
 		c.settle()
 		c.finishJob("migrate", "Complete")
 		c.wantField("Job/import", "spec.suspend", "<nil>")

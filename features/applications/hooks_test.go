@@ -174,7 +174,7 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 			c.stopLeader()
 			c.writeChart("shop.yaml", "1", Chart{Objects: []ChartObject{nonHookObject("", configMap("main", "")), newHookObject(configMap("rbac", ""), "pre-install", 0, hookSucceeded),
 				newHookObject(job("a"), "pre-install", 1, hookSucceeded), newHookObject(job("b"), "post-install", 0, hookSucceeded)}})
-			must(c.T, c.watcher.SyncAll(c.Context(), ""))
+			must(c.T, c.watcher.SyncAll(c.Context()))
 			writes := 0
 			c.setBeforeWriteHook(func(string) error {
 				if writes++; writes >= cut {

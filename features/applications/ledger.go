@@ -20,8 +20,7 @@ const ledgerClusterKey = ".cluster"
 // operator's change from a difference caused by a restored snapshot, a new peer ID, or a replaced directory.
 type ledger map[string]string
 
-// readLedger returns an empty ledger if the file is missing, damaged or from another cluster. Then no absent file counts
-// as removed.
+// readLedger returns an empty ledger if the file is missing, damaged or from another cluster.
 func readLedger(dir, peer, cluster string, records map[string]*Record) ledger {
 	text, err := os.ReadFile(filepath.Join(dir, ledgerFile))
 	l := ledger{}

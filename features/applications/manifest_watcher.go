@@ -45,23 +45,12 @@ type ManifestWatcher struct {
 	// History is called in each sync. If it is nil, the cluster counts as never restored.
 	History func(context.Context) (ClusterHistory, error)
 
-	mu                     sync.Mutex
-	writes                 *writeTracker     // nil unless Run is running
-	errorsByApplication    map[string]string // reasons by application, or by Dir for the directory itself
-	deferredRemovalReasons map[string]string // reasons why an application whose file is gone is not removed yet
+	mu                  sync.Mutex
+	writes              *writeTracker     // nil unless Run is running
+	errorsByApplication map[string]string // reasons by application, or by Dir for the directory itself
 
-	// lastSync can be read during a sync, which holds mu while it waits for the cluster.
-	lastSync atomic.Pointer[syncResult]
-}
-
-// syncResult has copies of the fields of ManifestWatcher with the same names.
-type syncResult struct{ errorsByApplication, deferredRemovalReasons map[string]string }
-
-func (t *ManifestWatcher) lastSyncResult() syncResult {
-	if result := t.lastSync.Load(); result != nil {
-		return *result
-	}
-	return syncResult{}
+	// lastErrors is a copy of errorsByApplication. It can be read during a sync, which holds mu while it waits for the cluster.
+	lastErrors atomic.Pointer[map[string]string]
 }
 
 // Run scans the directory until ctx ends. It does not call the API while the directory is unchanged.
@@ -76,16 +65,14 @@ func (t *ManifestWatcher) Run(ctx context.Context) {
 		defer writes.close()
 		defer t.setWriteTracker(nil)
 	}
-	seen, stored, seenIgnored := "", "", ""
+	seen, stored := "", ""
 	delay.Repeat(ctx, scanInterval, func() {
 		t.mu.Lock()
-		entries, err := t.scan()
-		state, ignored := fingerprint(entries, err), ignoredFilesFingerprint(entries)
-		if ignored != seenIgnored && len(t.errorsByApplication) > 0 {
+		state := fingerprint(t.scan())
+		t.mu.Unlock()
+		if state == seen && len(requestedRemovals(t.Dir)) > 0 {
 			stored = ""
 		}
-		seenIgnored = ignored
-		t.mu.Unlock()
 		if state == seen && state != stored {
 			stored = ""
 			if err := t.sync(ctx, syncRequest{expectedFingerprint: state}); err == nil {
@@ -127,14 +114,14 @@ func (t *ManifestWatcher) scan() (map[string]entry, error) {
 // Broken returns the reasons why entries of the directory could not be stored, by their names. A problem with the
 // directory itself has the key Dir.
 func (t *ManifestWatcher) Broken() map[string]string {
-	return maps.Clone(t.lastSyncResult().errorsByApplication)
+	if reasons := t.lastErrors.Load(); reasons != nil {
+		return maps.Clone(*reasons)
+	}
+	return nil
 }
 
-// SyncAll stores the whole directory now. remove names an application to delete if no peer has it, even if this peer
-// never had it.
-func (t *ManifestWatcher) SyncAll(ctx context.Context, remove string) error {
-	return t.sync(ctx, syncRequest{removeApplication: remove})
-}
+// SyncAll stores the whole directory now.
+func (t *ManifestWatcher) SyncAll(ctx context.Context) error { return t.sync(ctx, syncRequest{}) }
 
 // Install stores one application of the directory now. Other entries, which may be in the middle of a change, are left to Run.
 func (t *ManifestWatcher) Install(ctx context.Context, name string) error {
@@ -142,9 +129,10 @@ func (t *ManifestWatcher) Install(ctx context.Context, name string) error {
 }
 
 // Remove deletes an application now, unless this or another peer has it in its directory. It retries a failed delete
-// hook, or with skipHooks runs no more hooks.
+// hook, or with skipHooks runs no more hooks. It stores the whole directory first, so that a file that was just renamed
+// keeps its objects.
 func (t *ManifestWatcher) Remove(ctx context.Context, name string, skipHooks bool) error {
-	return t.sync(ctx, syncRequest{onlyApplication: name, removeApplication: name, skipHooks: skipHooks})
+	return t.sync(ctx, syncRequest{removeApplication: name, skipHooks: skipHooks})
 }
 
 // syncRequest says what a sync covers. The zero value is the whole directory as it is now.
@@ -162,9 +150,7 @@ func (r syncRequest) covers(name string) bool {
 func (t *ManifestWatcher) sync(ctx context.Context, request syncRequest) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	defer func() {
-		t.lastSync.Store(&syncResult{maps.Clone(t.errorsByApplication), maps.Clone(t.deferredRemovalReasons)})
-	}()
+	defer func() { t.lastErrors.Store(new(maps.Clone(t.errorsByApplication))) }()
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	raced := func(err error) bool {

@@ -42,12 +42,13 @@ func allowsSharedOwnership(r Ref) bool {
 }
 
 // mayTakeOver reports whether an application may overwrite the fields of an existing object, and become its owner.
+// An application that no peer has gives way, because its file may have been renamed.
 func (c *objectClient) mayTakeOver(application string, live *unstructured.Unstructured) bool {
 	owner := live.GetAnnotations()[Annotation]
 	if owner == "" || owner == application || !allowsSharedOwnership(refOf(live)) {
 		return owner != ""
 	}
-	return !slices.ContainsFunc(c.claims[refOf(live)], func(cl objectClaim) bool { return cl.record.Name == owner })
+	return !slices.ContainsFunc(c.claims[refOf(live)], func(cl objectClaim) bool { return cl.record.Name == owner && len(cl.record.Holders) > 0 })
 }
 
 // checkOwnership fails if any of the objects exists and belongs to no application.

@@ -79,6 +79,7 @@ type Record struct {
 	format2Fields
 	uids                map[Ref]types.UID // the UIDs that the objects had when they were applied
 	release             releaseState
+	files               fileIndex
 	secret              *v1.Secret
 	compressedManifests []byte // compressed; during a removal they are kept for the delete hooks
 }
@@ -204,7 +205,7 @@ func ListFrom(ctx context.Context, from RecordStore) (map[string]*Record, error)
 
 // decodeRecord returns nil for a Secret that is not a record, such as a copy of one under another name.
 func decodeRecord(s *v1.Secret) *Record {
-	r := &Record{secret: s, uids: map[Ref]types.UID{}}
+	r := &Record{secret: s, files: decodeFileIndex(s.Annotations), uids: map[Ref]types.UID{}}
 	name, isRecord := strings.CutPrefix(s.Name, secretPrefix)
 	if !isRecord || json.Unmarshal(s.Data["record"], r) != nil {
 		return nil
@@ -248,6 +249,13 @@ func (r *Record) save(ctx context.Context, to RecordStore) error {
 		s.ObjectMeta = *r.secret.ObjectMeta.DeepCopy()
 	}
 	metav1.SetMetaDataAnnotation(&s.ObjectMeta, releaseAnnotation, string(release))
+	if r.hasFileIndex() {
+		files, err := json.Marshal(r.files)
+		if err != nil {
+			return err
+		}
+		s.Annotations[filesAnnotation] = string(files)
+	}
 	switch {
 	case r.secret == nil:
 		s, err = to.Create(ctx, s)

@@ -60,9 +60,7 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	last := t.lastSyncResult()
-	broken, deferred := last.errorsByApplication, last.deferredRemovalReasons
-	peers := t.Peers()
+	broken, peers := t.Broken(), t.Peers()
 	for name := range broken {
 		if all[name] == nil {
 			all[name] = &Record{Name: name}
@@ -105,9 +103,12 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 				return nil, err
 			}
 		}
-		s.Problem = cmp.Or(s.Problem, deferred[name])
-		if s.Problem == "" && r.Stamp != "" && len(s.Peers) == 0 {
-			s.Problem = fmt.Sprintf("it keeps running, but no peer has its manifests: install it again, or delete it with `controld applications remove %s`", name)
+		switch {
+		case r.Stamp == "" || len(s.Peers) > 0 || s.State == Broken:
+		case s.Problem == "":
+			s.Problem = r.missingManifestsNote(owners)
+		default:
+			s.Warnings = append(s.Warnings, r.missingManifestsNote(owners))
 		}
 		if i := slices.IndexFunc(r.Objects, func(o Ref) bool { return len(owners[o]) > 1 }); i >= 0 && s.Problem == "" {
 			s.Problem = fmt.Sprintf("%s is in each of %s; where they differ, the one that was applied last counts", r.Objects[i], strings.Join(owners[r.Objects[i]], ", "))
@@ -115,6 +116,21 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// missingManifestsNote describes an application that no peer has. owners has the applications of each object.
+func (r *Record) missingManifestsNote(owners map[Ref][]string) string {
+	note := fmt.Sprintf("it keeps running, but no peer has its manifests: install it again, or delete it with `controld applications remove %s`", r.Name)
+	var others []string
+	for _, ref := range r.Objects {
+		others = append(others, owners[ref]...)
+	}
+	slices.Sort(others)
+	others = slices.DeleteFunc(slices.Compact(others), func(name string) bool { return name == r.Name })
+	if len(others) > 0 {
+		note += ", which keeps the objects that are also in " + strings.Join(others, ", ")
+	}
+	return note
 }
 
 // reportFailedJobs sets the FailedJobs and the Problem of an applied application.

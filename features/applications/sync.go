@@ -17,19 +17,22 @@ type directorySync struct {
 	syncRequest
 
 	entries map[string]entry
-	records map[string]*Record
-	history ClusterHistory
-	ledger  ledger
-	peers   map[string]string
+	// requested has the applications for which the directory has a request of RequestRemoval.
+	requested []string
+	records   map[string]*Record
+	history   ClusterHistory
+	ledger    ledger
+	peers     map[string]string
 	// fileWarnings names the ignored text in the files that this sync has read, by application.
 	fileWarnings map[string][]string
 }
 
 func (s *directorySync) run(ctx context.Context) (err error) {
 	if s.errorsByApplication == nil {
-		s.errorsByApplication, s.deferredRemovalReasons = map[string]string{}, map[string]string{}
+		s.errorsByApplication = map[string]string{}
 	}
 	s.fileWarnings = map[string][]string{}
+	s.requested = requestedRemovals(s.Dir)     // before the scan, because a request is made after the files are deleted
 	if s.entries, err = s.scan(); err != nil { // A directory that cannot be read is not an empty one.
 		s.errorsByApplication[s.Dir] = fmt.Sprintf("%v: no application changes until the user controld can read the directory", err)
 		return err
@@ -48,80 +51,77 @@ func (s *directorySync) run(ctx context.Context) (err error) {
 	s.ledger, s.peers = readLedger(s.Dir, s.ID, s.history.ID, s.records), s.Peers()
 	covered := func(name, _ string) bool { return s.covers(name) || name == s.Dir }
 	maps.DeleteFunc(s.errorsByApplication, covered)
-	maps.DeleteFunc(s.deferredRemovalReasons, covered)
 
 	changes := s.readChanges()
+	s.refuseChangesWithMissingFiles(changes)
+	indexed := s.indexStoredFiles()
 	if err := s.checkUnchanged(); err != nil {
 		return err
 	}
+	for _, r := range indexed {
+		if err := r.save(ctx, s.recordStore()); err != nil {
+			return err
+		}
+	}
 	// Additions are stored before removals, so that the objects of a renamed file have their new owner.
 	if err = s.storeChanges(ctx, changes); err == nil {
-		err = s.storeRemovals(ctx)
+		err = s.storeAbsences(ctx)
 	}
 	if err := s.ledger.write(s.Dir, s.history.ID); err != nil {
-		s.errorsByApplication[s.Dir] = fmt.Sprintf("%v: removed files may go unnoticed until the user controld can write to the directory", err)
+		s.errorsByApplication[s.Dir] = fmt.Sprintf("%v: let the user controld write to the directory", err)
 	}
 	return err
 }
 
-// readChanges returns the compressed manifests of the entries that the cluster does not have yet, and notes the broken ones.
-func (s *directorySync) readChanges() map[string][]byte {
-	changes := map[string][]byte{}
+// readChanges returns the entries that the cluster does not have yet, and notes the broken ones.
+func (s *directorySync) readChanges() map[string]change {
+	changes := map[string]change{}
 	for name, e := range s.entries {
 		if !s.covers(name) {
 			continue
 		}
-		manifests, isStored, err := s.readChange(name, e)
+		c, isStored, err := s.readChange(name, e)
 		switch {
 		case err != nil:
-			s.errorsByApplication[name] = err.Error()
-			s.Log.Error("cannot read an application; it stays as it was", "application", name, "err", err)
+			s.noteBroken(name, err)
 		case isStored:
 			s.ledger[name] = e.fileMetadataHash
 		default:
-			changes[name] = manifests
+			changes[name] = c
 		}
 	}
 	return changes
 }
 
-// readChange returns the compressed manifests of an entry, unless this peer has stored them already.
-func (s *directorySync) readChange(name string, e entry) (manifests []byte, isStored bool, err error) {
+func (s *directorySync) noteBroken(name string, err error) {
+	s.errorsByApplication[name] = err.Error()
+	s.Log.Error("cannot read an application; it stays as it was", "application", name, "err", err)
+}
+
+// readChange returns the content of an entry, unless this peer has stored it already.
+func (s *directorySync) readChange(name string, e entry) (c change, isStored bool, err error) {
 	if e.err != nil {
-		return nil, false, e.err
+		return change{}, false, e.err
 	}
 	r := s.records[name]
 	if r != nil {
 		if err := r.checkFormat(); err != nil {
-			return nil, false, err
+			return change{}, false, err
 		}
 	}
 	if err := e.checkReadable(); err != nil {
-		return nil, false, err
+		return change{}, false, err
 	}
-	if r != nil {
-		if e.fileMetadataHash != "" && r.Holders[s.ID] == e.fileMetadataHash {
-			return nil, true, nil
-		}
-		if err := e.checkNotRenamed(s.ledger[name]); err != nil {
-			return nil, false, err
-		}
+	if r != nil && e.fileMetadataHash != "" && r.Holders[s.ID] == e.fileMetadataHash {
+		return change{}, true, nil
 	}
-	manifests, err = e.readManifests(func(warning string) {
+	c, err = e.readManifests(s.Dir, func(warning string) {
 		if len(s.fileWarnings[name]) < maxWarnings {
 			s.fileWarnings[name] = append(s.fileWarnings[name], fmt.Sprintf("%.*s", maxFileWarningLength, warning))
 			s.Log.Warn("a part of a manifest is ignored", "application", name, "err", warning)
 		}
 	})
-	if err != nil {
-		return nil, false, err
-	}
-	if r != nil {
-		if err := e.checkIgnoredFilesHaveNoPrunedObjects(r.compressedManifests, manifests); err != nil {
-			return nil, false, err
-		}
-	}
-	return manifests, false, nil
+	return c, false, err
 }
 
 // checkUnchanged fails if a file was written to, added or removed since the scan: what was read may be half of a change.
@@ -146,7 +146,7 @@ func (s *directorySync) pruneBlockedReason() string {
 	return fmt.Sprintf("nothing is pruned while %s on peer %s is broken", slices.Min(slices.Collect(maps.Keys(s.errorsByApplication))), s.peers[s.ID])
 }
 
-func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]byte) error {
+func (s *directorySync) storeChanges(ctx context.Context, changes map[string]change) error {
 	var hold pruneHold
 	if reason := s.pruneBlockedReason(); reason != "" {
 		hold = pruneHold{Peer: s.ID, Reason: reason}
@@ -167,9 +167,9 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 			r.Holders = map[string]string{}
 		}
 		if !s.isSuperseded(r, e) {
-			r.RepeatedStamp = s.repeatedStamp(r, e, changes[name])
-			r.setManifests(changes[name])
-			r.FileWarnings = s.fileWarnings[name]
+			r.RepeatedStamp = s.repeatedStamp(r, e, changes[name].manifests)
+			r.setManifests(changes[name].manifests)
+			r.files, r.FileWarnings = changes[name].index, s.fileWarnings[name]
 			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.fileMetadataHash, e.modTimeNanos, firstHold, "", ""
 		}
 		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.fileMetadataHash && s.peers[id] == "" })
@@ -231,68 +231,4 @@ func (s *directorySync) isSuperseded(r *Record, e entry) bool {
 		}
 	}
 	return s.ledger[r.Name] == e.fileMetadataHash && r.Holders[s.ID] != r.Stamp && r.Modified > e.modTimeNanos
-}
-
-func (s *directorySync) storeRemovals(ctx context.Context) error {
-	var errs []error
-	blocker := s.pruneBlockedReason()
-	for name, r := range s.records {
-		_, present := s.entries[name]
-		explicit := name == s.removeApplication
-		if present || !s.covers(name) || r.Holders[s.ID] == "" && !explicit {
-			continue
-		}
-		// An absent file that the ledger does not list was not removed just now: the directory is another one, or the
-		// record came back with a snapshot.
-		removed := explicit || s.ledger[name] != ""
-		if removed && !explicit {
-			renamed, err := wasRenamedToIgnored(s.Dir, name, s.ledger[name])
-			if err != nil {
-				return err
-			}
-			removed = !renamed
-		}
-		if removed && !explicit && blocker != "" {
-			s.deferredRemovalReasons[name] = "its file is gone, but " + blocker
-			continue
-		}
-		delete(r.Holders, s.ID)
-		if removed {
-			if s.peers[s.ID] == "" {
-				return errors.New("this peer does not know the members of the cluster yet: see `controld status`")
-			}
-			maps.DeleteFunc(r.Holders, func(id, _ string) bool { return s.peers[id] == "" })
-			if len(r.Holders) == 0 {
-				r.markRemoved(s.skipHooks)
-			}
-		}
-		errs = append(errs, r.save(ctx, s.recordStore()))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	maps.DeleteFunc(s.ledger, func(name, _ string) bool {
-		_, present := s.entries[name]
-		return s.covers(name) && !present && s.deferredRemovalReasons[name] == ""
-	})
-	return nil
-}
-
-// markRemoved asks the applier to remove the application, or to retry a removal whose hook failed.
-func (r *Record) markRemoved(skipHooks bool) {
-	op := r.release.Operation
-	if op != nil && op.Type == opDelete && r.Stamp == "" {
-		op.retry()
-	}
-	if op != nil && skipHooks {
-		op.Hooks, op.Failure = nil, ""
-	}
-	r.Stamp, r.Hold, r.Problem, r.Waiting = "", pruneHold{}, "", ""
-	// An installation that was refused has nothing to uninstall. Its hooks would act on the objects that were in its way.
-	neverStarted := r.release.Deployed == nil && len(r.Objects) == 0 && (op == nil || op.Type == opInstall && op.Phase == phasePrepare)
-	c, err := readContent(r.compressedManifests)
-	// The removal needs the manifests to run their hooks, and to recognize the objects with generated values.
-	if skipHooks || neverStarted || err != nil || !c.chart.hasDeleteHooks() && len(c.chart.generatedValues()) == 0 {
-		r.setManifests(nil)
-	}
 }

@@ -66,7 +66,7 @@ func TestPrune_KeepsAndNamesTheOwnerOfAPVC(t *testing.T) {
 		c.mu.Unlock()
 		c.createClaim("StatefulSet/db")
 		must(c.T, os.Remove(c.manifestPath("shop.yaml")))
-		must(c.T, c.watcher.SyncAll(c.Context(), ""))
+		must(c.T, c.watcher.Remove(c.Context(), "shop", false))
 		c.advanceClock(time.Second)
 		if got := c.status("shop").Waiting; !strings.Contains(got, "Database full") || !strings.Contains(got, "PVC default/data") {
 			c.Errorf("got %q, want the kept object and its PVC", got)

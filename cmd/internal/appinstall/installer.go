@@ -52,7 +52,7 @@ func (i Installer) find(all []applications.Status) applications.Status {
 const installedMarker = "# Put here by `controld applications install`, and replaced by the next.\n"
 
 // checkInstalledByPackage fails for a file without installedMarker, so that an operator's own file is never replaced or
-// removed.
+// deleted.
 func checkInstalledByPackage(file string) error {
 	b, err := inputlimit.Manifests.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -91,6 +91,9 @@ func (i Installer) Install(ctx context.Context, dir string) error {
 	if err := os.MkdirAll(filepath.Dir(i.File), 0o755); err != nil {
 		return err
 	}
+	if err := applications.CancelRemoval(filepath.Dir(i.File), i.Name); err != nil {
+		return err
+	}
 	// Mode 0644 is safe, because only controld can enter the state directory.
 	if err := atomicfile.Write(i.File, io.MultiReader(strings.NewReader(installedMarker), bytes.NewReader(text)), 0o644); err != nil {
 		return err
@@ -108,69 +111,6 @@ func (i Installer) Install(ctx context.Context, dir string) error {
 	fmt.Fprintf(i.Out, "application %s is applied: %d objects\n", i.Name, s.Objects)
 	if len(s.FailedJobs) > 0 || s.State == applications.Degraded {
 		_, _ = fmt.Fprintf(i.Out, "warning: %s\n", s.Problem)
-	}
-	return nil
-}
-
-// Remove deletes this peer's manifests, and waits until the cluster has acted on that.
-func (i Installer) Remove(ctx context.Context, noHooks bool) error {
-	// None of the early returns below is an error, because dpkg must be able to remove the package.
-	if calledByMaintainerScript(i.Name) && controldIsBeingRemoved(ctx) {
-		fmt.Fprintf(i.Out, "application %s keeps running, because its package is removed together with controld; to delete it, run `controld applications remove %[1]s` on a peer\n", i.Name)
-		return nil
-	}
-	if err := checkInstalledByPackage(i.File); err != nil {
-		fmt.Fprintln(i.Out, err)
-		return nil
-	}
-	// The request follows the file's removal at once, so that --no-hooks arrives before controld notices the missing file.
-	all, apiErr := i.list(ctx)
-	if err := os.Remove(i.File); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if apiErr != nil {
-		fmt.Fprintf(i.Out, "application %s will be removed from the cluster when this peer is serving again: %v\n", i.Name, apiErr)
-		return nil
-	}
-	if i.find(all).Name == "" {
-		fmt.Fprintf(i.Out, "the cluster has no application %s\n", i.Name)
-		return nil
-	}
-	request := applications.ChangeRequest{Remove: i.Name}
-	if noHooks {
-		request.Hooks = "false"
-	}
-	s, err := i.submitAndWait(ctx, request)
-	switch {
-	case err != nil && s.FailedHook == "post-delete" && calledByMaintainerScript(i.Name):
-		// The objects are gone. If the script failed, dpkg would install them again.
-		fmt.Fprintf(i.Out, "warning: %v\n", err)
-		return nil
-	case err != nil:
-	case s.Name != "":
-		fmt.Fprintf(i.Out, "application %s keeps running, because it is still in the applications directory of %s\n", i.Name, strings.Join(s.Peers, ", "))
-	default:
-		fmt.Fprintf(i.Out, "application %s is removed; its namespaces, PVCs and CRDs are kept\n", i.Name)
-	}
-	return err
-}
-
-// PreviewRemoval prints what Remove would do.
-func (i Installer) PreviewRemoval(ctx context.Context, out io.Writer) error {
-	if err := checkInstalledByPackage(i.File); err != nil {
-		return err
-	}
-	if _, err := os.Stat(i.File); err == nil {
-		fmt.Fprintf(out, "This deletes %s.\n", i.File)
-	}
-	all, err := i.list(ctx)
-	switch s := i.find(all); {
-	case err != nil:
-		fmt.Fprintf(out, "The cluster acts on that when this peer is serving again: %v\n", err)
-	case s.Name == "":
-		fmt.Fprintf(out, "The cluster has no application %s.\n", i.Name)
-	default:
-		fmt.Fprintf(out, "The application is installed on: %s. When no peer has it, its objects are deleted, except namespaces, PVCs and CRDs.\n", cmp.Or(strings.Join(s.Peers, ", "), "no peer"))
 	}
 	return nil
 }
@@ -201,6 +141,9 @@ func (i Installer) submitAndWait(ctx context.Context, request applications.Chang
 			warned = true
 			fmt.Fprintf(i.Out, "%v\nthis may be temporary, for example while a webhook starts: waiting up to %s\n", err, applyTimeout)
 		}
+	}
+	if s.Name == "" && request.Remove != "" { // The request may not have arrived, and the missing file alone deletes nothing.
+		return s, fmt.Errorf("%w\nthe application may keep running: run `controld applications remove %s` again", err, i.Name)
 	}
 	return s, fmt.Errorf("%w\nthe cluster keeps retrying: see `controld applications`", err)
 }

@@ -82,7 +82,8 @@ func TestRemoveApplication_ExitStatus(t *testing.T) {
 		{applications.Status{State: applications.Failing, FailedHook: "post-delete"}, false},
 		{applications.Status{State: applications.Failing, Peers: []string{"another"}}, false},
 	} {
-		if err := shopInstaller(fakeApplicationsAPI(c.status), io.Discard, t.TempDir()+"/shop.yaml").Remove(t.Context(), false); (err != nil) != c.wantErr {
+		file := writeTestFile(t, t.TempDir()+"/shop.yaml", installedMarker)
+		if err := shopInstaller(fakeApplicationsAPI(c.status), io.Discard, file).Remove(t.Context(), false); (err != nil) != c.wantErr {
 			t.Errorf("%+v: got %v, want an error: %t", c.status, err, c.wantErr)
 		}
 	}

@@ -154,7 +154,7 @@ func (m *Manager) changeApplications(ctx context.Context, q applications.ChangeR
 	case q.Install != "":
 		err = watcher.Install(ctx, q.Install)
 	default:
-		err = watcher.SyncAll(ctx, "")
+		err = watcher.SyncAll(ctx)
 	}
 	if err != nil {
 		return nil, err

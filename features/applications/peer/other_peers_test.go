@@ -34,7 +34,7 @@ func TestBrokenRoute_ReportsTheFilesOfAnotherPeer(t *testing.T) {
 		Peers: func() map[string]string { return map[string]string{"2": "second"} },
 	}
 	must(t, os.WriteFile(filepath.Join(watcher.Dir, "shop.yaml"), nil, 0o600))
-	must(t, watcher.SyncAll(t.Context(), ""))
+	must(t, watcher.SyncAll(t.Context()))
 	second := &Manager{Peer: &feature.Peer{API: readyAPI{}}}
 	second.watcher.Store(watcher)
 	others := []raftfsm.Member{

@@ -37,6 +37,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/supply/items/":        {"features/supply", "Item"},
 	"/tripod/upgrade/plan":         {"features/upgrade", "storedPlan"},
 	"Application record":           {"features/applications", "Record"},
+	"tripod.dev/files":             {"features/applications", "fileIndex"},
 	"tripod.dev/finished-jobs":     {"features/applications", "finishedJobs"},
 	"tripod.dev/release":           {"features/applications", "releaseState"},
 	"autoscaling.tripod.dev/state": {"api/autoscaling", "State"},

@@ -142,14 +142,18 @@ spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Not
 `)
 	s.Host(1).Await(s, "controld applications | grep 'notes *applied'; kubectl get note a")
 	s.Host(1).ExpectFailure(s, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "was not installed by a package")
-	// A duplicate of the file is reported, and its changes are reverted when it is removed.
+	// A duplicate of the file is reported, and its changes are reverted when it is removed by name.
 	s.Host(1).Run(s, fmt.Sprintf("sed 's/{name: a}/{name: a, labels: {of: copy}}/' %s >%[1]s.yml", file))
 	s.Host(1).Await(s, "controld applications | grep 'is in each of notes, notes.yaml'; kubectl get notes -l of=copy | grep ^a")
 	s.Host(1).Run(s, fmt.Sprintf("rm %s.yml", file))
+	s.Host(2).Await(s, "controld applications | grep 'notes.yaml: it keeps running.*also in notes'")
+	s.Host(2).Run(s, "kubectl get notes -l of=copy | grep ^a; controld applications remove notes.yaml")
 	s.Host(1).Await(s, `kubectl get notes -l '!of' | grep ^a`)
 	s.Host(1).Run(s, "echo '{' >>"+file)
 	s.Host(1).Await(s, "controld status 2>&1 | grep 'application notes is broken'; kubectl get note a")
 	s.Host(1).Run(s, "rm "+file)
+	s.Host(1).Await(s, "controld applications | grep 'notes: it keeps running'; kubectl get note a")
+	s.Host(1).Run(s, "controld applications remove notes")
 	s.Host(1).Await(s, `[ -z "$(kubectl get notes -o name)" ]; controld status; controld supply remove shop.example/shop:1 shop`)
 	if left := s.Host(1).Run(s, "exec 2>&1; controld supply; controld applications"); slices.ContainsFunc([]string{"shop", "notes"}, func(w string) bool { return strings.Contains(left, w) }) {
 		s.Errorf("left:\n%s", left)

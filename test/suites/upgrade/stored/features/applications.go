@@ -27,7 +27,7 @@ func writeApplications(ctx context.Context, dir string) error {
 	api := fake.NewClientset().CoreV1()
 	teller := &applications.ManifestWatcher{Dir: dir, ID: "1", API: api, Log: slog.New(slog.DiscardHandler),
 		Peers: func() map[string]string { return map[string]string{"1": "first"} }}
-	if err := teller.SyncAll(ctx, ""); err != nil {
+	if err := teller.SyncAll(ctx); err != nil {
 		return err
 	}
 	secrets, err := api.Secrets(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{})
