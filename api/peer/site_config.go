@@ -82,8 +82,8 @@ type SiteConfig struct {
 	BackupFreezeTimeout Duration `json:"backupFreezeTimeout,omitempty" apply:"live"`
 	// BackupMiBPerSecond is the bandwidth limit for all backups, verifications and restores together. `0` means no limit.
 	BackupMiBPerSecond int `json:"backupMiBPerSecond,omitempty" apply:"live"`
-	// SupplyKeep is how long a superseded item of the supply must be unused before garbage collection removes it, at least
-	// `1h`. `0s` turns garbage collection off.
+	// SupplyKeep is how long a superseded item of the supply must be unused before garbage collection may remove it to
+	// free space, at least `1h`. `0s` turns garbage collection off.
 	SupplyKeep Duration `json:"supplyKeep,omitempty" apply:"live"`
 }
 

@@ -55,12 +55,19 @@ The exit code is 2 if a peer does not answer, or the users cannot be listed.`,
 		},
 	})
 	cli.AddExplicitForm(c, "list", "  controld supply list -o json")
-	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(f), cli.Disruptive(&cobra.Command{
+	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(f), supplyRemoveCommand())
+	return c
+}
+
+func supplyRemoveCommand() *cobra.Command {
+	var force bool
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove unused packages or images",
 		Long: `Remove images, or packages given as NAME or NAME_VERSION, from the supply. Items
-that are in use or pinned cannot be removed. NAME/SUITE removes a package from
-one suite only, and '*/SUITE' removes all packages of a suite.`,
+that are in use or pinned cannot be removed. An image that another stored object
+names, such as a ConfigMap or a Helm release, needs --force. NAME/SUITE removes a
+package from one suite only, and '*/SUITE' removes all packages of a suite.`,
 		Example: `  controld supply remove registry.example.com/shop/web:1.0
   controld supply remove shop_1.0`,
 		ValidArgsFunction: completeSupplyItems,
@@ -70,8 +77,12 @@ one suite only, and '*/SUITE' removes all packages of a suite.`,
 			if err != nil {
 				return err
 			}
+			send := client.Remove
+			if force {
+				send = client.ForceRemove
+			}
 			remove := func(ctx context.Context, out io.Writer, verb string) error {
-				gone, err := client.Remove(ctx, args)
+				gone, err := send(ctx, args)
 				for _, name := range gone {
 					fmt.Fprintln(out, verb, name)
 				}
@@ -88,7 +99,8 @@ one suite only, and '*/SUITE' removes all packages of a suite.`,
 			}
 			return remove(c.Context(), c.OutOrStdout(), "removed")
 		},
-	}))
+	})
+	c.Flags().BoolVar(&force, "force", false, "remove an unused image even if a stored object names it")
 	return c
 }
 
@@ -159,7 +171,10 @@ func printSupply(w io.Writer, s supply.Status) error {
 			fmt.Fprintf(t, "\nOnly for %s hosts:\n", current)
 		}
 		if i.HoursLeft > 0 {
-			i.NeededBy = fmt.Sprintf("nobody; deleted in %d h", i.HoursLeft)
+			i.NeededBy = fmt.Sprintf("no workload; collectable in %d h", i.HoursLeft)
+		}
+		if i.Collectable {
+			i.NeededBy = "no workload; collectable"
 		}
 		signer := formatProvenance(i.Provenance)
 		if i.SignerRevoked {

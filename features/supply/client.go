@@ -117,6 +117,11 @@ func (c Client) Remove(ctx context.Context, names []string) (gone []string, err 
 	return hostapi.Call(ctx, target(c), removeRoute, names)
 }
 
+// ForceRemove calls Replicator.ForceRemove on the peer.
+func (c Client) ForceRemove(ctx context.Context, names []string) (gone []string, err error) {
+	return hostapi.Call(ctx, target(c), forceRemoveRoute, names)
+}
+
 // SetKept calls Replicator.SetKept on the peer.
 func (c Client) SetKept(ctx context.Context, kept bool, names []string) (changed []string, err error) {
 	return hostapi.Call(ctx, target(c), keepRoute, keepRequest{Names: names, Kept: kept})

@@ -2,6 +2,7 @@ package supply
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -50,20 +51,23 @@ type Idle struct {
 	Hours  int   `json:"hours,omitempty"` // consecutive idle hours
 }
 
-// advanceIdleCounters advances the idle counters by one hour, and returns the items to remove. An item is idle when nobody needs it
-// and a newer one supersedes it. It is removed after more than keep idle hours. Attachments and the children of an index
-// are removed with the last image that they belong to.
-func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep int) (next map[string]Idle, removed []string) {
-	g := newOwnershipGraph(c.Items)
-	needed := c.usersByNeededItem(g, needs)
+// retainedItems returns the items that are needed, or that no newer one supersedes, each with the reason.
+func (c *Catalog) retainedItems(g ownershipGraph, needed map[string]string) map[string]string {
 	retained := maps.Clone(needed)
 	for _, name := range slices.Concat(c.latestPackages(needed), c.latestImages(g)) {
 		retained[name] = "current"
 	}
 	g.propagateKeepReasons(retained)
+	return retained
+}
 
-	next = map[string]Idle{}
-	expired := map[string]bool{}
+// advanceIdleCounters advances the idle counters by one hour. An item is idle when nobody needs it and a newer one
+// supersedes it.
+func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs) map[string]Idle {
+	g := newOwnershipGraph(c.Items)
+	needed := c.usersByNeededItem(g, needs)
+	retained := c.retainedItems(g, needed)
+	next := map[string]Idle{}
 	for name, i := range c.Items {
 		idle := previous[name]
 		if idle.Serial != i.Serial {
@@ -78,17 +82,12 @@ func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep
 			idle.Hours++
 		}
 		next[name] = idle
-		if idle.Hours > keep && len(g.ownersByDependent[name]) == 0 {
-			expired[name] = true
-		}
 	}
-	g.cascadeRemoval(expired, retained)
-	maps.DeleteFunc(next, func(name string, _ Idle) bool { return expired[name] })
-	return next, slices.Sorted(maps.Keys(expired))
+	return next
 }
 
-// Collect runs garbage collection every hour until ctx is canceled, removing items that have been idle for longer than
-// Keep. Only the leader runs it.
+// Collect runs garbage collection every hour until ctx is canceled. If a peer is short of space, it removes items that have
+// been idle for longer than Keep. Only the leader runs it.
 func (k *Replicator) Collect(ctx context.Context) error {
 	for delay.Sleep(ctx, time.Hour) {
 		if err := k.collectGarbage(ctx); err != nil && ctx.Err() == nil {
@@ -120,47 +119,50 @@ func (k *Replicator) idleCounters() (idle map[string]Idle, version records.Versi
 	return idle, version, unrecorded, err
 }
 
-func (k *Replicator) collectGarbage(ctx context.Context) error {
+// currentNeeds returns the latest catalog, and what garbage collection must keep of it.
+func (k *Replicator) currentNeeds(ctx context.Context) (*Catalog, Needs, error) {
 	if err := k.catchUp(ctx, storeTimeout); err != nil {
-		return fmt.Errorf("read the supply's catalog: %w", err)
+		return nil, nil, fmt.Errorf("read the supply's catalog: %w", err)
 	}
-	keep := k.keep()
 	catalog, err := k.Catalog()
-	if err != nil || len(catalog.Items) == 0 || keep == 0 {
-		return err
+	if err != nil || len(catalog.Items) == 0 {
+		return catalog, nil, err
 	}
-	needs := k.taggedArtifacts(catalog)
 	inUse, err := k.Needs(ctx)
 	if err != nil {
+		return nil, nil, err
+	}
+	needs := k.taggedArtifacts(catalog)
+	maps.Copy(needs, inUse)
+	return catalog, needs, nil
+}
+
+func (k *Replicator) collectGarbage(ctx context.Context) error {
+	if k.keep() == 0 {
+		return nil
+	}
+	k.collecting.Lock()
+	defer k.collecting.Unlock()
+	catalog, needs, err := k.currentNeeds(ctx)
+	if err != nil || len(catalog.Items) == 0 {
 		return err
 	}
-	maps.Copy(needs, inUse)
-	var next map[string]Idle
 	previous, version, unrecorded, err := k.idleCounters()
 	if err != nil {
 		return err
 	}
-	var removed []string
-	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
-		changes := map[string]*Item{}
-		next, removed = advanceIdleCounters(c, previous, needs, int(keep/time.Hour))
-		for _, name := range removed {
-			changes[name] = nil
-		}
-		return changes, nil
-	})
-	if err != nil {
-		return err
-	}
-	for _, name := range removed {
-		k.Log.Info("removed an item from the supply because it was unused for longer than supplyKeep", "item", name)
+	next := advanceIdleCounters(catalog, previous, needs)
+	named, _, reclaimErr := k.reclaim(ctx, next, needs, spaceRequest{bytes: shortfall(k.blobStores(ctx))})
+	if len(named) > 0 { // These images count as used, so the search is not repeated for them every hour.
+		maps.Copy(needs, named)
+		next = advanceIdleCounters(catalog, previous, needs)
 	}
 	if maps.Equal(previous, next) && !unrecorded {
-		return nil
+		return reclaimErr
 	}
 	values := map[string]any{idleCountersKey: next}
 	if unrecorded {
 		values[idleCountersClusterIDKey] = k.ClusterID()
 	}
-	return k.Records.Write(ctx, values, version)
+	return errors.Join(reclaimErr, k.Records.Write(ctx, values, version))
 }

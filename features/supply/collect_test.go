@@ -3,6 +3,7 @@ package supply
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 
@@ -14,6 +15,13 @@ func Sweep(ctx context.Context, k *Replicator, change func()) {
 	previous, _ := k.syncBlobs(ctx, &Catalog{})
 	change()
 	_, _ = k.syncBlobs(ctx, previous)
+}
+
+// collectWithoutRoom returns the idle counters and the removed items after one hour of a supply that needs all space.
+func collectWithoutRoom(items map[string]Item, idle map[string]Idle, needs Needs, keep int) (map[string]Idle, []string) {
+	c := newCatalog(items, 1)
+	idle = advanceIdleCounters(c, idle, needs)
+	return idle, planReclaim(c, idle, needs, keep, spaceRequest{bytes: math.MaxInt64})
 }
 
 func TestCollect_RemovesIdleSupersededItems(t *testing.T) {
@@ -38,7 +46,7 @@ func TestCollect_RemovesIdleSupersededItems(t *testing.T) {
 			needs.Image("r.example/yearly:1", "a pod")
 		}
 		var gone []string
-		idle, gone = advanceIdleCounters(newCatalog(items, 1), idle, needs, 10)
+		idle, gone = collectWithoutRoom(items, idle, needs, 10)
 		for _, name := range gone {
 			if delete(items, name); hour < 10 {
 				t.Errorf("%s was collected after %d hours, want at least 10", name, hour)

@@ -45,7 +45,7 @@ func itemsEventuallyCollected(items []Item, needsAt func(hour int) Needs) (colle
 	var idle map[string]Idle
 	for hour := range 15 {
 		var gone []string
-		idle, gone = advanceIdleCounters(&Catalog{Items: left}, idle, needsAt(hour), 10)
+		idle, gone = collectWithoutRoom(left, idle, needsAt(hour), 10)
 		for _, name := range gone {
 			delete(left, name)
 		}

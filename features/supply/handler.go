@@ -34,6 +34,7 @@ func (k *Replicator) Routes() []hostapi.Handler {
 		hostapi.Handle(AddRoute, add),
 		hostapi.Handle(AddToSuitesRoute, add),
 		hostapi.Handle(removeRoute, func(ctx context.Context, names []string) ([]string, error) { return k.Remove(ctx, names...) }),
+		hostapi.Handle(forceRemoveRoute, func(ctx context.Context, names []string) ([]string, error) { return k.ForceRemove(ctx, names...) }),
 		hostapi.Handle(keepRoute, func(ctx context.Context, q keepRequest) ([]string, error) { return k.SetKept(ctx, q.Kept, q.Names...) }),
 		hostapi.Handle(storeRevocationsRoute, func(ctx context.Context, _ hostapi.None) (*hostapi.None, error) { return nil, k.storeRevocations(ctx) }),
 		hostapi.Handle(offerRoute, k.answerOffer),
@@ -43,13 +44,14 @@ func (k *Replicator) Routes() []hostapi.Handler {
 }
 
 // answerOffer retains the offered blobs that this peer has, and returns the others.
-func (k *Replicator) answerOffer(_ context.Context, blobs map[digest.Digest]int64) (map[digest.Digest]int64, error) {
-	for d := range blobs {
-		if _, ok := k.Shelf.Retain(d); ok {
-			delete(blobs, d)
+func (k *Replicator) answerOffer(ctx context.Context, blobs map[digest.Digest]int64) (map[digest.Digest]int64, error) {
+	missing := map[digest.Digest]int64{}
+	for d, size := range blobs {
+		if _, ok := k.Shelf.Retain(d); !ok {
+			missing[d] = size
 		}
 	}
-	return blobs, k.Shelf.Fits(totalSize(blobs))
+	return missing, k.makeRoom(ctx, blobs, totalSize(missing))
 }
 
 func (k *Replicator) serveBlobUpload(w http.ResponseWriter, r *http.Request) {

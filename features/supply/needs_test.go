@@ -24,11 +24,12 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// newReplicator returns the only peer of a cluster, with these items in its catalog in the given order.
+// newReplicator returns the only peer of a cluster, with these items in its catalog in the given order. It is short of space.
 func newReplicator(t *testing.T, items ...Item) *Replicator {
 	s := store.New(store.Options{})
 	shelf, err := OpenBlobStore(t.TempDir(), 1<<20)
 	must(t, err)
+	must(t, shelf.reserveBytes(900<<10))
 	k := &Replicator{Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Keep: func() time.Duration { return 2 * time.Hour }, Log: slog.New(slog.DiscardHandler),
 		Needs: func(context.Context) (Needs, error) { return nil, nil }, Others: func() ([]Peer, bool) { return nil, true }}
 	for n, i := range items {

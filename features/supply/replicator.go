@@ -36,7 +36,9 @@ type Replicator struct {
 	Others func() (peers []Peer, voter bool)
 	// Needs returns the images and packages that are currently in use.
 	Needs func(context.Context) (Needs, error)
-	// Keep returns how long unused items are retained. Zero or a nil function disables garbage collection.
+	// StoredObjects is searched before an image is removed. If it is nil, the cluster has no objects.
+	StoredObjects ObjectLister
+	// Keep returns how long unused items are retained at least. Zero or a nil function disables garbage collection.
 	Keep func() time.Duration
 	// ClusterID returns the ID of the cluster, which changes when a snapshot is restored. It may be nil.
 	ClusterID func() uint64
@@ -49,6 +51,7 @@ type Replicator struct {
 
 	caughtUp        atomic.Bool // the local store has been up to date at least once since the start
 	inFlightFetches singleflight.Group
+	collecting      sync.Mutex // held during a garbage collection
 	mu              sync.Mutex
 	catalog         *Catalog
 }
@@ -214,9 +217,32 @@ func (k *Replicator) replicate(ctx context.Context, blobs map[digest.Digest]int6
 	return nil
 }
 
-// Remove removes the named items and returns their full names. It removes nothing if any of them is in use or pinned.
-// The attachments of an image and the children of an index are removed with it.
+// Remove is like ForceRemove, but also removes nothing if a stored object has a reference to one of the images.
 func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string, err error) {
+	c, err := k.Fresh(ctx)
+	if err != nil {
+		return nil, err
+	}
+	items, err := c.resolveItemNames(names)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	found, err := k.findMentions(ctx, items)
+	if err != nil {
+		return nil, fmt.Errorf("nothing is removed: %w; to remove the items without that search, add --force", err)
+	}
+	return k.remove(ctx, names, found.references)
+}
+
+// ForceRemove removes the named items and returns their full names. It removes nothing if any of them is in use or pinned.
+// The attachments of an image and the children of an index are removed with it.
+func (k *Replicator) ForceRemove(ctx context.Context, names ...string) (gone []string, err error) {
+	return k.remove(ctx, names, nil)
+}
+
+func (k *Replicator) remove(ctx context.Context, names []string, references Needs) (gone []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	var needs Needs
@@ -232,7 +258,7 @@ func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string
 			return nil, err
 		}
 		g, removed := newOwnershipGraph(c.Items), map[string]bool{}
-		needed := c.usersByNeededItem(g, needs)
+		needed, named := c.usersByNeededItem(g, needs), c.usersByNeededItem(g, references)
 		for _, i := range found {
 			if i.Kept {
 				return nil, fmt.Errorf("nothing is removed: %s is pinned: run `controld supply keep --undo %[1]s` first", i.Name)
@@ -240,8 +266,12 @@ func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string
 			if user := needed[i.key()]; user != "" {
 				return nil, fmt.Errorf("nothing is removed: %s is needed by %s", i.Name, user)
 			}
+			if object := named[i.key()]; object != "" {
+				return nil, fmt.Errorf("nothing is removed: %s is named by %s: to remove it anyway, add --force", i.Name, object)
+			}
 			removed[i.key()] = true
 		}
+		maps.Copy(needed, named)
 		g.cascadeRemoval(removed, needed)
 		gone = c.displayNames(slices.Collect(maps.Keys(removed)))
 		changes := map[string]*Item{}

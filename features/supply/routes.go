@@ -23,6 +23,7 @@ var (
 	inventoryRoute        = defineRoute[hostapi.None, inventory.Inventory]("GET", "inventory", hostapi.NotRecorded)
 	hostReleasesRoute     = defineRoute[hostapi.None, []string]("GET", "host-releases", hostapi.NotRecorded)
 	removeRoute           = defineRoute[[]string, []string]("POST", "remove", "Removed files from the supply")
+	forceRemoveRoute      = defineRoute[[]string, []string]("POST", "force-remove", "Removed files from the supply")
 	keepRoute             = defineRoute[keepRequest, []string]("POST", "keep", "Changed which files the supply keeps")
 	storeRevocationsRoute = defineRoute[hostapi.None, *hostapi.None]("POST", "store-revocations", "Stored the revoked signing keys")
 	offerRoute            = defineRoute[map[digest.Digest]int64, map[digest.Digest]int64]("POST", "offer", hostapi.NotRecorded)
@@ -34,8 +35,9 @@ var (
 // itself. A route whose response is *hostapi.None answers with null.
 func defineRoute[Request, Response any](method, name, timeline string) hostapi.Route[Request, Response] {
 	return hostapi.Define[Request, Response](hostapi.Spec{
-		Method: method, Path: Path + name, Listener: hostapi.AdminSocket | hostapi.PeerAPI, Caller: hostapi.Peers, DryRun: name == "remove",
-		Store: hostapi.NeedsLoadedStore, Timeline: timeline, Stream: true, OptionalBody: true, MaxRequestBytes: 256 << 20, MaxResponseBytes: 1 << 30,
+		Method: method, Path: Path + name, Listener: hostapi.AdminSocket | hostapi.PeerAPI, Caller: hostapi.Peers,
+		DryRun: name == "remove" || name == "force-remove",
+		Store:  hostapi.NeedsLoadedStore, Timeline: timeline, Stream: true, OptionalBody: true, MaxRequestBytes: 256 << 20, MaxResponseBytes: 1 << 30,
 		Errors: hostapi.ErrorFormat{PlainText: true, Status: Code, UsesNotFound: name != "offer" && name != "shelf"},
 	})
 }

@@ -27,9 +27,11 @@ type ItemStatus struct {
 	NeededBy string `json:"neededBy,omitempty"`
 	// Kept reports that an operator has pinned it.
 	Kept bool `json:"kept,omitempty"`
-	// HoursLeft is the time until the item is garbage-collected if it stays unused. Zero means that no collection is
-	// pending.
+	// HoursLeft is the time until the item becomes Collectable if it stays unused. It is zero if the item is not idle, or
+	// is Collectable already.
 	HoursLeft int `json:"hoursLeft,omitempty"`
+	// Collectable reports that garbage collection removes the item when it needs the space, unless a stored object names it.
+	Collectable bool `json:"collectable,omitempty"`
 	// Suite is the release whose hosts are offered a package, or AllSuites. It is empty for an image.
 	Suite string `json:"suite,omitempty"`
 	Provenance
@@ -112,31 +114,46 @@ func (k *Replicator) CheckPeerRemoval(ctx context.Context, peer string) error {
 	return err
 }
 
-// Status lists all items and queries every peer for the status of its blob store.
+// blobStores queries every peer for the status of its blob store. The first is this peer's.
+func (k *Replicator) blobStores(ctx context.Context) []BlobStoreStatus {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	peers, _ := k.Others()
+	all := make([]BlobStoreStatus, 1+len(peers))
+	var wg sync.WaitGroup
+	for i, p := range peers {
+		wg.Go(func() {
+			var err error
+			if all[1+i], err = p.BlobStoreStatus(ctx); err != nil {
+				all[1+i] = BlobStoreStatus{Name: p.Name, Error: err.Error()}
+			}
+		})
+	}
+	all[0] = k.localStatusWithKeys()
+	wg.Wait()
+	return all
+}
+
+const statusTimeout = 5 * time.Second
+
+// Status lists all items and the blob stores of all peers.
 func (k *Replicator) Status(ctx context.Context) (Status, error) {
 	c, err := k.Fresh(ctx)
 	if err != nil {
 		return Status{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	peers, _ := k.Others()
-	s := Status{Items: []ItemStatus{}, Peers: make([]BlobStoreStatus, len(peers))}
-	var wg sync.WaitGroup
-	for i, p := range peers {
-		wg.Go(func() {
-			var err error
-			if s.Peers[i], err = p.BlobStoreStatus(ctx); err != nil {
-				s.Peers[i] = BlobStoreStatus{Name: p.Name, Error: err.Error()}
-			}
-		})
-	}
-	local := k.localStatusWithKeys()
+	stores := make(chan []BlobStoreStatus, 1)
+	go func() { stores <- k.blobStores(ctx) }()
+	s := Status{Items: []ItemStatus{}}
 	needs, err := k.Needs(ctx)
 	if err != nil { // The list is still useful without NeededBy.
 		s.UsersError = err.Error()
 	}
 	needed := c.usersByNeededItem(newOwnershipGraph(c.Items), needs)
+	s.Peers = <-stores
+	local := s.Peers[0]
 	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
 		i := c.Items[name]
@@ -146,12 +163,12 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 			item.Kind = "package"
 		}
 		if counter := idle[name]; counter.Hours > 0 && counter.Serial == i.Serial && item.NeededBy == "" && s.UsersError == "" && k.keep() > 0 {
-			item.HoursLeft = max(1, int(k.keep()/time.Hour)-counter.Hours)
+			if item.Collectable = counter.Hours > int(k.keep()/time.Hour); !item.Collectable {
+				item.HoursLeft = max(1, int(k.keep()/time.Hour)-counter.Hours)
+			}
 		}
 		s.Items = append(s.Items, item)
 	}
-	wg.Wait()
-	s.Peers = append(s.Peers, local)
 	slices.SortFunc(s.Peers, func(a, b BlobStoreStatus) int { return strings.Compare(a.Name, b.Name) })
 	return s, err
 }

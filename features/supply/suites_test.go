@@ -14,7 +14,7 @@ func TestCollect_KeepsTheCurrentVersionsOfEachSuite(t *testing.T) {
 		name, suite, _ := strings.Cut(key, "/")
 		items[key] = Item{Name: name, Suite: suite, Control: "Package: libc6\n"}
 	}
-	_, got := advanceIdleCounters(newCatalog(items, 1), nil, nil, 0)
+	_, got := collectWithoutRoom(items, nil, nil, 0)
 	if want := []string{"libc6_1_amd64", "libc6_3_amd64/debian-trixie"}; !slices.Equal(got, want) {
 		t.Errorf("of %v: got %v collected, want %v", slices.Sorted(maps.Keys(items)), got, want)
 	}

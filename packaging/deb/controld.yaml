@@ -165,6 +165,7 @@
 # The bandwidth limit for all backups, verifications and restores together. 0 means no limit.
 #backupMiBPerSecond: 0
 
-# Superseded items of the supply are deleted when they have been unused for this long (0s
-# means never). See /usr/share/doc/controld/docs/applications/supply-garbage-collection.md.
+# Superseded items of the supply may be deleted to free space when they have been unused for
+# this long (0s means never).
+# See /usr/share/doc/controld/docs/applications/supply-garbage-collection.md.
 #supplyKeep: 720h

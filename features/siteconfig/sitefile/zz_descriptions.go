@@ -67,7 +67,7 @@ var descriptions = map[string]string{
 	"peer.SiteConfig.SnapshotKeep":                           "The number of scheduled snapshots to keep on each peer and at each destination, from 1 to 10000.",
 	"peer.SiteConfig.SnapshotS3":                             "An S3 bucket to which the leader copies its snapshots.",
 	"peer.SiteConfig.SnapshotSSH":                            "An SFTP server to which the leader copies its snapshots.",
-	"peer.SiteConfig.SupplyKeep":                             "How long a superseded item of the supply must be unused before garbage collection removes it, at least `1h`. `0s` turns garbage collection off.",
+	"peer.SiteConfig.SupplyKeep":                             "How long a superseded item of the supply must be unused before garbage collection may remove it to free space, at least `1h`. `0s` turns garbage collection off.",
 	"peer.SiteConfig.Workers":                                "Sets how many objects a controller processes concurrently, from 1 to 1000, such as `{deployment: 10}`. The names are those in `controld status`, without `controller/`.",
 	"sections.AddressPool.Addresses":                         "`addresses` are ranges (FIRST-LAST), CIDRs and single addresses that no machine uses.",
 	"sections.AddressPool.Announce":                          "`announce` has Segment (ARP and neighbour discovery, the default), BGP, or both.",

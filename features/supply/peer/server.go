@@ -46,7 +46,7 @@ func Open(p *feature.Peer) *Server {
 	}
 	s := &Server{Peer: p}
 	s.Supply = &supply.Replicator{Name: p.Identity.Name, Shelf: blobs, Records: p.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: s.keep,
-		ClusterID: p.Raft.ClusterID, Log: p.Log, Release: localRelease, NodeReleases: s.nodeReleases}
+		StoredObjects: s.visitStoredObjects, ClusterID: p.Raft.ClusterID, Log: p.Log, Release: localRelease, NodeReleases: s.nodeReleases}
 	s.Supply.SigningKeys = intake.Server{Supply: s.Supply}.KeyFingerprints
 	return s
 }
