@@ -32,6 +32,8 @@ func TestSettings(t *testing.T) {
 		name string
 		run  func(*testing.T)
 	}{
+		{"missing-manifests", s.testMissingManifests},
+		{"named-images", s.testNamedImages},
 		{"edit", s.testEdit},
 		{"restart", s.testRestartForSetting},
 		{"by-hand", s.testRestartsByHand},
