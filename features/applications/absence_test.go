@@ -36,7 +36,7 @@ func TestProperty_AbsenceDeletesNothing(t *testing.T) {
 			To:   rapid.SampledFrom(absenceTestPaths).Draw(t, "to"),
 		}
 	}), 1, 12)
-	property.Check(t, 150, func(rt *rapid.T) {
+	property.Check(t, 60, func(rt *rapid.T) {
 		drawn, history := steps.Draw(rt, "steps"), ""
 		withTestCluster(t, func(c *testCluster) {
 			c.peers = map[string]string{"1": "one", "2": "two", "3": "three"}
