@@ -38,7 +38,8 @@ var (
 type BlobStore struct {
 	dir        string
 	limitBytes int64
-	blobLost   chan struct{} // signaled when a blob is removed or lost
+	diskSpace  func() (size, free int64) // both are zero if the disk cannot be read
+	blobLost   chan struct{}             // signaled when a blob is removed or lost
 
 	mu                     sync.Mutex
 	sizes                  map[digest.Digest]int64
@@ -53,6 +54,7 @@ type BlobStore struct {
 // on error it returns a usable store with the blobs that could be read.
 func OpenBlobStore(dir string, limit int64) (*BlobStore, error) {
 	s := &BlobStore{dir: dir, limitBytes: limit, blobLost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, awaitingReferenceSince: map[digest.Digest]time.Time{}, inUseCounts: map[digest.Digest]int{}, pushedViaRegistry: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
+	s.diskSpace = s.statDisk
 	var errs []error
 	for _, algorithm := range []digest.Algorithm{digest.SHA256, digest.SHA512} {
 		entries, err := os.ReadDir(s.blobDir(algorithm))
@@ -176,12 +178,17 @@ func (s *BlobStore) Space() (used, available int64) {
 	return s.usedBytes, s.availableBytes()
 }
 
-func (s *BlobStore) availableBytes() int64 {
+func (s *BlobStore) statDisk() (size, free int64) {
 	var st unix.Statfs_t
 	if unix.Statfs(s.dir, &st) != nil && unix.Statfs(filepath.Dir(s.dir), &st) != nil {
-		return 0
+		return 0, 0
 	}
-	return max(0, min(s.limitBytes-s.usedBytes, int64(st.Bavail)*st.Bsize-Reserve))
+	return int64(st.Blocks) * st.Bsize, int64(st.Bavail) * st.Bsize
+}
+
+func (s *BlobStore) availableBytes() int64 {
+	_, free := s.diskSpace()
+	return max(0, min(s.limitBytes-s.usedBytes, free-Reserve))
 }
 
 func (s *BlobStore) storeFullError(more int64) error {

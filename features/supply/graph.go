@@ -76,17 +76,19 @@ func (g ownershipGraph) propagateKeepReasons(reasons map[string]string) {
 	}
 }
 
-// cascadeRemoval adds to removed every item whose owners are all removed, except those in spared.
-func (g ownershipGraph) cascadeRemoval(removed map[string]bool, spared map[string]string) {
+// cascadeRemoval follows the latest additions to removed, and adds every item whose owners are now all removed, except those
+// in spared. It returns latest with the items that it has added.
+func (g ownershipGraph) cascadeRemoval(removed map[string]bool, spared map[string]string, latest []string) []string {
 	remains := func(name string) bool { return !removed[name] }
-	for queue := slices.Collect(maps.Keys(removed)); len(queue) > 0; queue = queue[1:] {
-		for _, name := range g.dependentsByOwner[queue[0]] {
+	for i := 0; i < len(latest); i++ {
+		for _, name := range g.dependentsByOwner[latest[i]] {
 			if _, ok := spared[name]; !ok && !removed[name] && !slices.ContainsFunc(g.ownersByDependent[name], remains) {
 				removed[name] = true
-				queue = append(queue, name)
+				latest = append(latest, name)
 			}
 		}
 	}
+	return latest
 }
 
 // Referrers returns, in sorted order, the manifests of a repository that may have the given subject. They include the

@@ -10,6 +10,7 @@ import (
 	"io"
 	"maps"
 	"path"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -132,7 +133,7 @@ const minEncodedLength = 8
 
 var errExpandsTooFar = errors.New("its encoded content is too large or too deeply nested: delete or shrink the object")
 
-// objectTexts collects the strings of one object, and whatever they contain in base64 or gzip.
+// objectTexts collects the strings and numbers of one object, and whatever the strings contain in base64 or gzip.
 type objectTexts struct {
 	all           []string
 	expandedBytes int
@@ -142,6 +143,10 @@ func (t *objectTexts) addValue(value any) error {
 	switch v := value.(type) {
 	case string:
 		return t.addText(v, 0)
+	case int64: // A tag without quotes is a number.
+		t.all = append(t.all, strconv.FormatInt(v, 10))
+	case float64:
+		t.all = append(t.all, strconv.FormatFloat(v, 'f', -1, 64))
 	case []any:
 		for _, item := range v {
 			if err := t.addValue(item); err != nil {

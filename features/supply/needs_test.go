@@ -29,6 +29,7 @@ func newReplicator(t *testing.T, items ...Item) *Replicator {
 	s := store.New(store.Options{})
 	shelf, err := OpenBlobStore(t.TempDir(), 1<<20)
 	must(t, err)
+	shelf.diskSpace = func() (size, free int64) { return 100 << 30, 90 << 30 }
 	must(t, shelf.reserveBytes(900<<10))
 	k := &Replicator{Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Keep: func() time.Duration { return 2 * time.Hour }, Log: slog.New(slog.DiscardHandler),
 		Needs: func(context.Context) (Needs, error) { return nil, nil }, Others: func() ([]Peer, bool) { return nil, true }}

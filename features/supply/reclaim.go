@@ -3,6 +3,7 @@ package supply
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	// freeShare is the reciprocal of the part of each peer's capacity that garbage collection keeps free.
+	// freeShare is the reciprocal of the part of each peer's capacity, and of its disk, that garbage collection keeps free.
 	freeShare = 5
 	// searchTimeout bounds a search of all stored objects.
 	searchTimeout = 10 * time.Minute
@@ -25,8 +26,14 @@ const (
 // shortfall returns how many bytes the fullest peer lacks of its free share. A peer that does not answer asks for none.
 func shortfall(peers []BlobStoreStatus) (bytes int64) {
 	for _, p := range peers {
-		if p.Error == "" {
-			bytes = max(bytes, (p.Used+p.Room)/freeShare-p.Room)
+		if p.Error != "" {
+			continue
+		}
+		bytes = max(bytes, (p.Used+p.Room)/freeShare-p.Room)
+		// By default, a node on the same disk evicts pods below 15% free, and keeps up to 5% more free of volumes. Reserve
+		// is added so that the supply gives way first.
+		if p.DiskSize > 0 {
+			bytes = max(bytes, p.DiskSize/freeShare+Reserve-p.DiskFree)
 		}
 	}
 	return bytes
@@ -64,18 +71,13 @@ func planReclaim(c *Catalog, idle map[string]Idle, needs Needs, keep int, reques
 			users[d]++
 		}
 	}
-	removed, counted, freed := map[string]bool{}, map[string]bool{}, int64(0)
+	removed, freed := map[string]bool{}, int64(0)
 	for _, key := range expiredItems(c, g, idle, retained, keep) {
 		if freed >= request.bytes {
 			break
 		}
 		removed[key] = true
-		g.cascadeRemoval(removed, retained)
-		for key := range removed {
-			if counted[key] {
-				continue
-			}
-			counted[key] = true
+		for _, key := range g.cascadeRemoval(removed, retained, []string{key}) {
 			for d, size := range c.Items[key].Blobs {
 				_, isOffered := request.offered[d]
 				if users[d]--; users[d] == 0 && !isOffered {
@@ -90,8 +92,8 @@ func planReclaim(c *Catalog, idle map[string]Idle, needs Needs, keep int, reques
 	return slices.Sorted(maps.Keys(removed))
 }
 
-// reclaim removes expired items that no stored object may name, until the request is met. It returns the images that such
-// objects name, and whether it removed anything.
+// reclaim removes expired items that no stored object may name, until the request is met. It returns what it has found
+// to be named or in use, and whether it removed anything. If the search fails, it removes only packages, and returns the error.
 func (k *Replicator) reclaim(ctx context.Context, idle map[string]Idle, needs Needs, request spaceRequest) (named Needs, removedAny bool, err error) {
 	searched, err := k.Catalog()
 	if err != nil {
@@ -103,18 +105,21 @@ func (k *Replicator) reclaim(ctx context.Context, idle map[string]Idle, needs Ne
 	}
 	searchCtx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	found, err := k.findMentions(searchCtx, slices.Collect(maps.Values(searched.Items)))
+	found, searchErr := k.findMentions(searchCtx, slices.Collect(maps.Values(searched.Items)))
+	_, inUse, err := k.currentNeeds(ctx) // The search may have taken minutes.
 	if err != nil {
-		return nil, false, err
+		return nil, false, errors.Join(searchErr, err)
 	}
-	all := Needs{}
+	named = Needs{}
+	maps.Copy(named, found.possible)
+	maps.Copy(named, inUse)
+	all := maps.Clone(named)
 	maps.Copy(all, needs)
-	maps.Copy(all, found.possible)
 	var removed []string
 	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
 		for key, i := range c.Items {
-			if !i.IsPackage() && searched.Items[key].Root != i.Root {
-				all[i.Name] = "an addition during the search"
+			if !i.IsPackage() && (searchErr != nil || searched.Items[key].Root != i.Root) {
+				all[i.Name] = "an object that was not searched for it"
 			}
 		}
 		changes := map[string]*Item{}
@@ -125,12 +130,12 @@ func (k *Replicator) reclaim(ctx context.Context, idle map[string]Idle, needs Ne
 		return changes, nil
 	})
 	if err != nil {
-		return nil, false, err
+		return nil, false, errors.Join(searchErr, err)
 	}
 	for _, key := range removed {
 		k.Log.Info("removed an unused item from the supply to free space", "item", key)
 	}
-	return found.possible, len(removed) > 0, nil
+	return named, len(removed) > 0, searchErr
 }
 
 // makeRoom returns nil if missingBytes of an addition fit on this peer, if necessary after a garbage collection.
@@ -148,7 +153,7 @@ func (k *Replicator) makeRoom(ctx context.Context, offered map[digest.Digest]int
 	}
 	full := k.Shelf.Fits(missingBytes)
 	if full != nil && err != nil {
-		return fmt.Errorf("%w; garbage collection has removed nothing: %w", full, err)
+		return fmt.Errorf("%w; garbage collection has failed: %w", full, err)
 	}
 	return full
 }

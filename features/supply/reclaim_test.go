@@ -8,11 +8,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
+	"k8s.io/apimachinery/pkg/util/yaml"
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/features/supply/oci"
@@ -169,4 +172,85 @@ func TestRemove_NeedsForceForANamedImage(t *testing.T) {
 	_, err = k.ForceRemove(t.Context(), one.Name)
 	must(t, err)
 	wantItemsAfterGC(t, k, 0)
+}
+
+// The supply is far below its limit, and others have filled its disk.
+func TestProperty_CollectsBeforeTheNodeNeedsTheDisk(t *testing.T) {
+	property.Check(t, 50, func(rt *rapid.T) {
+		size, percentFree := rapid.Int64Range(50<<30, 8<<40).Draw(rt, "disk"), rapid.Int64Range(10, 20).Draw(rt, "percent free")
+		one, two := image(app+":1"), image(app+":2")
+		k := newReplicator(t, one, two)
+		k.Shelf.usedBytes, k.Shelf.diskSpace = 2, func() (int64, int64) { return size, size / 4 }
+		wantItemsAfterGC(t, k, 4, one, two)
+		k.Shelf.diskSpace = func() (int64, int64) { return size, size * percentFree / 100 }
+		wantItemsAfterGC(t, k, 1, two)
+	})
+}
+
+func TestShortfall_PeerThatDoesNotReportItsDisk(t *testing.T) {
+	if got := shortfall([]BlobStoreStatus{{Used: 1, Room: 100}}); got != 0 {
+		t.Errorf("got %d bytes, want none", got)
+	}
+}
+
+func TestCollect_KeepsWhatComesIntoUseDuringTheSearch(t *testing.T) {
+	one, two, three := image(app+":1"), image(app+":2"), image(app+":3")
+	k, needs := newReplicator(t, one, two, three), Needs{}
+	k.Needs = func(context.Context) (Needs, error) { return needs, nil }
+	k.StoredObjects = func(context.Context, func(string, map[string]any) error) error {
+		needs.Image(one.Name, "a new pod")
+		return nil
+	}
+	wantItemsAfterGC(t, k, 3, one, three)
+	clear(needs)
+	k.StoredObjects = nil
+	wantItemsAfterGC(t, k, 2, one, three) // The use has started the period again.
+}
+
+func TestCollect_KeepsAnImageWhoseTagIsANumber(t *testing.T) {
+	for _, tag := range []string{"16", "16.2", "20270108"} {
+		var object map[string]any
+		must(t, yaml.Unmarshal([]byte("image: {repository: postgres, tag: "+tag+"}"), &object))
+		named, latest := image("docker.io/library/postgres:"+tag), image("docker.io/library/postgres:99999999")
+		k := newReplicator(t, image("docker.io/library/postgres:15"), named, latest)
+		k.StoredObjects = listerOf(object)
+		wantItemsAfterGC(t, k, 3, named, latest)
+	}
+}
+
+func TestCollect_RemovesOnlyPackagesAfterAFailedSearch(t *testing.T) {
+	items := []Item{debianPackage("libc_1_all"), debianPackage("libc_2_all"), debianPackage("libc_3_all"), untaggedImage("old"), image(app + ":1"), image(app + ":2")}
+	k, errDown := newReplicator(t, items...), errors.New("a webhook is down")
+	k.StoredObjects = func(context.Context, func(string, map[string]any) error) error { return errDown }
+	wantItemsAfterGC(t, k, 2, items...)
+	if err := k.collectGarbage(t.Context()); !errors.Is(err, errDown) {
+		t.Errorf("got %v, want the error of the search", err)
+	}
+	wantItemsAfterGC(t, k, 0, items[1:]...)
+	k.StoredObjects = nil
+	wantItemsAfterGC(t, k, 1, items[1], items[2], items[5]) // The failure did not count as a use.
+}
+
+// Allocated bytes stand for the work, because they do not depend on the machine's load.
+func TestPlanReclaim_WorkIsLinear(t *testing.T) {
+	allocated := func(n int) uint64 {
+		items, idle := map[string]Item{}, map[string]Idle{}
+		for serial := range int64(n) {
+			i := image(fmt.Sprintf("%s:%d", app, serial))
+			i.Serial = serial
+			items[i.Name], idle[i.Name] = i, Idle{Serial: serial, Hours: 2}
+		}
+		c := newCatalog(items, 1)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		removed := planReclaim(c, idle, nil, 1, spaceRequest{bytes: math.MaxInt64})
+		runtime.ReadMemStats(&after)
+		if len(removed) != n-1 {
+			t.Fatalf("got %d of %d images removed, want all but one", len(removed), n)
+		}
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	if small, large := allocated(250), allocated(2000); large > 20*small {
+		t.Errorf("got %d bytes for 250 images and %d for 2000, want about eight times as many", small, large)
+	}
 }

@@ -272,8 +272,7 @@ func (k *Replicator) remove(ctx context.Context, names []string, references Need
 			removed[i.key()] = true
 		}
 		maps.Copy(needed, named)
-		g.cascadeRemoval(removed, needed)
-		gone = c.displayNames(slices.Collect(maps.Keys(removed)))
+		gone = c.displayNames(g.cascadeRemoval(removed, needed, slices.Collect(maps.Keys(removed))))
 		changes := map[string]*Item{}
 		for key := range removed {
 			changes[key] = nil

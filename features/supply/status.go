@@ -44,6 +44,9 @@ type BlobStoreStatus struct {
 	Name string `json:"name"`
 	Used int64  `json:"used"`
 	Room int64  `json:"room"`
+	// DiskSize and DiskFree are the bytes of the file system that holds the store. A peer of 0.2.0 reports neither.
+	DiskSize int64 `json:"diskSize,omitempty"`
+	DiskFree int64 `json:"diskFree,omitempty"`
 	// Lacks lists the items for which the peer is missing blobs.
 	Lacks []string `json:"lacks,omitempty"`
 	// Error explains why the status is unavailable.
@@ -92,6 +95,7 @@ func (k *Replicator) LocalStatus() BlobStoreStatus {
 		}
 	}
 	s.Used, s.Room = k.Shelf.Space()
+	s.DiskSize, s.DiskFree = k.Shelf.diskSpace()
 	return s
 }
 
