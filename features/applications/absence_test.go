@@ -2,6 +2,7 @@ package applications
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -9,8 +10,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
@@ -292,5 +296,98 @@ func TestRequestRemoval_ActsOnceAndOnlyWithoutTheFile(t *testing.T) {
 		if left := requestedRemovals(c.watcher.Dir); len(left) > 0 {
 			c.Errorf("got the requests %q, want none", left)
 		}
+	})
+}
+
+// The application shop has replaced web, and then gives up their common object.
+func TestAbsence_ApplicationWithoutAPeerIsNotAppliedAgain(t *testing.T) {
+	for _, lost := range []string{"file", "peer"} {
+		for _, change := range []string{"removal", "edit"} {
+			t.Run(lost+"/"+change, func(t *testing.T) {
+				withTestCluster(t, func(c *testCluster) {
+					c.install("web.yaml", configMap("a", "v: old"))
+					if lost == "file" {
+						must(c.T, os.Remove(c.manifestPath("web.yaml")))
+					} else {
+						c.peers, c.watcher = map[string]string{"2": "two"}, c.newWatcher("2", c.TempDir())
+					}
+					c.install("shop.yaml", configMap("a, namespace: default", "v: new"), configMap("b", ""))
+					c.takeHistory()
+					if got := c.status("shop").SharedWith; !slices.Equal(got, []string{"web"}) {
+						c.Errorf("got objects shared with %q, want web", got)
+					}
+					if change == "edit" {
+						c.install("shop.yaml", configMap("b", ""))
+						if got := c.status("shop").Warnings; len(got) != 1 || !strings.Contains(got[0], "also in application web") {
+							c.Errorf("got the warnings %q, want one that names web", got)
+						}
+					}
+					c.uninstall("shop.yaml")
+					c.wantField("ConfigMap/a", "data.v", "new")
+					c.wantHistory("-ConfigMap/b")
+					c.remove("web")
+					c.wantHistory("-ConfigMap/a")
+				})
+			})
+		}
+	}
+}
+
+// Another tool moves an object between two files, in two steps.
+func TestRemove_StoresNoHalfFinishedEdit(t *testing.T) {
+	for name, request := range map[string]func(*ManifestWatcher, context.Context) error{
+		"Uninstall": func(w *ManifestWatcher, ctx context.Context) error { return w.Uninstall(ctx, "shop", false) },
+		"Remove":    func(w *ManifestWatcher, ctx context.Context) error { return w.Remove(ctx, "shop", false) },
+		"SyncAll":   (*ManifestWatcher).SyncAll,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withTestCluster(t, func(c *testCluster) {
+				c.install("shop.yaml", configMap("shop", ""))
+				c.install("db.yaml", configMap("stays", ""), configMap("moves", ""))
+				c.takeHistory()
+				must(c.T, os.Remove(c.manifestPath("shop.yaml")))
+				c.writeManifestFile("db.yaml", configMap("stays", ""))
+				done := make(chan error, 1)
+				go func() { done <- request(c.watcher, c.Context()) }()
+				c.advanceClock(time.Second)
+				c.writeManifestFile("cache.yaml", configMap("moves", ""))
+				must(c.T, <-done)
+				c.syncDirectory()
+				if name == "SyncAll" {
+					c.wantHistory("")
+				} else {
+					c.wantHistory("-ConfigMap/shop")
+				}
+			})
+		})
+	}
+}
+
+func TestRemove_FailsWhileFilesKeepChanging(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("shop", ""))
+		must(c.T, os.Remove(c.manifestPath("shop.yaml")))
+		done := make(chan error, 1)
+		go func() { done <- c.watcher.Remove(c.Context(), "shop", false) }()
+		for len(done) == 0 {
+			c.writeManifestFile("db.yaml", configMap("db", ""))
+		}
+		if err := <-done; err == nil || !strings.Contains(err.Error(), "keep changing") {
+			c.Errorf("got %v, want a refusal", err)
+		}
+		c.settle()
+		c.wantHistory("+ConfigMap/shop")
+	})
+}
+
+func TestUninstall_AnotherApplicationCannotBeStored(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("shop", ""))
+		c.kube.PrependReactor("create", "secrets", func(clienttesting.Action) (bool, runtime.Object, error) {
+			return true, nil, errors.New("exceeded quota")
+		})
+		c.writeManifestFile("db.yaml", configMap("db", ""))
+		c.uninstall("shop.yaml")
+		c.wantHistory("+ConfigMap/shop -ConfigMap/shop")
 	})
 }

@@ -24,6 +24,16 @@ type Applier struct {
 	Log     *slog.Logger
 	// Store has the records. If it is nil, they are Secrets that Kube reads.
 	Store RecordStore
+	// Peers returns the names of all peers by their IDs. If it is nil, every holder of a record counts as a peer.
+	Peers func() map[string]string
+}
+
+// isOnAPeer reports whether a peer of the cluster has the application in its directory.
+func (a Applier) isOnAPeer(r *Record) bool {
+	if a.Peers == nil {
+		return len(r.Holders) > 0
+	}
+	return len(r.peerNames(a.Peers())) > 0
 }
 
 // Run applies each change once, as an operator would, and retries what fails, until ctx ends. It does not undo what

@@ -119,7 +119,7 @@ func (c *testCluster) startLeader() {
 	ctx, cancel := context.WithCancel(c.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		Applier{Kube: c.kube, Dynamic: testAPI{c: c}, Changed: c.changed, Log: slog.New(slog.DiscardHandler)}.Run(ctx)
+		Applier{Kube: c.kube, Dynamic: testAPI{c: c}, Changed: c.changed, Peers: func() map[string]string { return c.peers }, Log: slog.New(slog.DiscardHandler)}.Run(ctx)
 	})
 	c.stopLeader = func() { cancel(); running.Wait() }
 }
@@ -158,7 +158,8 @@ func (c *testCluster) install(name string, documents ...string) {
 func (c *testCluster) uninstall(file string) {
 	c.Helper()
 	must(c.T, os.Remove(c.manifestPath(file)))
-	c.remove(strings.TrimSuffix(file, ".yaml"))
+	must(c.T, c.watcher.Uninstall(c.Context(), strings.TrimSuffix(file, ".yaml"), false))
+	c.settle()
 }
 
 func (c *testCluster) remove(name string) {

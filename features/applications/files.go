@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -50,9 +49,7 @@ func refsInCompressed(manifests []byte) (refs []Ref) {
 	text, _ := decompress(manifests, 4*maxManifestSize)
 	objects, _ := Parse(text)
 	for _, o := range objects {
-		ref := refOf(o)
-		ref.Namespace = cmp.Or(ref.Namespace, metav1.NamespaceDefault)
-		refs = append(refs, ref)
+		refs = append(refs, refOf(o).withDefaultNamespace())
 	}
 	return refs
 }

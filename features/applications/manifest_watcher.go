@@ -25,6 +25,9 @@ import (
 // editor or of a recursive copy count as one change.
 const scanInterval = 3 * time.Second
 
+// settleTimeout is how long a request waits for the directory to stop changing.
+const settleTimeout = 5 * scanInterval
+
 var errDirectoryChanged = errors.New("the applications directory changed while it was read: try again")
 
 // ManifestWatcher stores the changes in one peer's applications directory in the cluster's records. It is safe for
@@ -48,6 +51,8 @@ type ManifestWatcher struct {
 	mu                  sync.Mutex
 	writes              *writeTracker     // nil unless Run is running
 	errorsByApplication map[string]string // reasons by application, or by Dir for the directory itself
+	seen                string            // the fingerprint of the last call of observe
+	seenSince           time.Time
 
 	// lastErrors is a copy of errorsByApplication. It can be read during a sync, which holds mu while it waits for the cluster.
 	lastErrors atomic.Pointer[map[string]string]
@@ -65,15 +70,13 @@ func (t *ManifestWatcher) Run(ctx context.Context) {
 		defer writes.close()
 		defer t.setWriteTracker(nil)
 	}
-	seen, stored := "", ""
+	stored := ""
 	delay.Repeat(ctx, scanInterval, func() {
-		t.mu.Lock()
-		state := fingerprint(t.scan())
-		t.mu.Unlock()
-		if state == seen && len(requestedRemovals(t.Dir)) > 0 {
+		state, isSettled := t.observe()
+		if isSettled && len(requestedRemovals(t.Dir)) > 0 {
 			stored = ""
 		}
-		if state == seen && state != stored {
+		if isSettled && state != stored {
 			stored = ""
 			if err := t.sync(ctx, syncRequest{expectedFingerprint: state}); err == nil {
 				stored = state
@@ -81,8 +84,33 @@ func (t *ManifestWatcher) Run(ctx context.Context) {
 				t.Log.Warn("cannot store this peer's applications in the cluster; retrying", "err", err)
 			}
 		}
-		seen = state
 	})
+}
+
+// observe returns the directory's fingerprint, and whether all scans for at least scanInterval have agreed on it.
+func (t *ManifestWatcher) observe() (state string, isSettled bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if state = fingerprint(t.scan()); state != t.seen {
+		t.seen, t.seenSince = state, time.Now()
+	}
+	return state, time.Since(t.seenSince) >= scanInterval
+}
+
+// syncWhenSettled waits until the directory has stopped changing, because another tool may be halfway through an edit.
+func (t *ManifestWatcher) syncWhenSettled(ctx context.Context, request syncRequest) error {
+	for end := time.Now().Add(settleTimeout); time.Now().Before(end); {
+		if state, isSettled := t.observe(); isSettled {
+			request.expectedFingerprint = state
+			if err := t.sync(ctx, request); !errors.Is(err, errDirectoryChanged) {
+				return err
+			}
+		}
+		if !delay.Sleep(ctx, scanInterval/3) {
+			return ctx.Err()
+		}
+	}
+	return fmt.Errorf("the files in %s keep changing: try again when nothing writes to them", t.Dir)
 }
 
 func (t *ManifestWatcher) setWriteTracker(w *writeTracker) {
@@ -120,22 +148,29 @@ func (t *ManifestWatcher) Broken() map[string]string {
 	return nil
 }
 
-// SyncAll stores the whole directory now.
-func (t *ManifestWatcher) SyncAll(ctx context.Context) error { return t.sync(ctx, syncRequest{}) }
+// SyncAll stores the whole directory as soon as it has settled.
+func (t *ManifestWatcher) SyncAll(ctx context.Context) error {
+	return t.syncWhenSettled(ctx, syncRequest{})
+}
 
 // Install stores one application of the directory now. Other entries, which may be in the middle of a change, are left to Run.
 func (t *ManifestWatcher) Install(ctx context.Context, name string) error {
 	return t.sync(ctx, syncRequest{onlyApplication: name})
 }
 
-// Remove deletes an application now, unless this or another peer has it in its directory. It retries a failed delete
-// hook, or with skipHooks runs no more hooks. It stores the whole directory first, so that a file that was just renamed
-// keeps its objects.
-func (t *ManifestWatcher) Remove(ctx context.Context, name string, skipHooks bool) error {
-	return t.sync(ctx, syncRequest{removeApplication: name, skipHooks: skipHooks})
+// Uninstall is Remove for an application whose files the caller has just deleted. It leaves the other entries to Run.
+func (t *ManifestWatcher) Uninstall(ctx context.Context, name string, skipHooks bool) error {
+	return t.sync(ctx, syncRequest{onlyApplication: name, removeApplication: name, skipHooks: skipHooks})
 }
 
-// syncRequest says what a sync covers. The zero value is the whole directory as it is now.
+// Remove deletes an application, unless this or another peer has it in its directory. It retries a failed delete
+// hook, or with skipHooks runs no more hooks. It first does what SyncAll does, so that a file that was just renamed
+// keeps its objects.
+func (t *ManifestWatcher) Remove(ctx context.Context, name string, skipHooks bool) error {
+	return t.syncWhenSettled(ctx, syncRequest{removeApplication: name, skipHooks: skipHooks})
+}
+
+// syncRequest says what a sync covers. It has either a fingerprint or a single application.
 type syncRequest struct {
 	expectedFingerprint string // if set, the fingerprint that the directory must still have
 	onlyApplication     string // if set, the one application to store

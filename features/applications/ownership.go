@@ -99,6 +99,27 @@ func (r *Record) owns(ref Ref, live *unstructured.Unstructured) bool {
 	return hasManager(live, legacyFieldManager) || hasManager(live, fieldManager(r.Name))
 }
 
+// handOver makes another application the owner of an object without applying its manifest, so that its removal deletes the object.
+func (c *objectClient) handOver(ctx context.Context, to *Record, live *unstructured.Unstructured) error {
+	ref := c.normalizeRef(refOf(live))
+	if i := slices.IndexFunc(to.Objects, func(other Ref) bool { return c.normalizeRef(other) == ref }); i >= 0 {
+		ref = to.Objects[i]
+	} else {
+		to.Objects = append(to.Objects, ref)
+	}
+	to.uids[ref] = live.GetUID()
+	if err := to.save(ctx, c.recordStore()); err != nil {
+		return err
+	}
+	annotations := live.GetAnnotations()
+	annotations[Annotation] = to.Name
+	patch := map[string]any{"metadata": map[string]any{"resourceVersion": live.GetResourceVersion(), "annotations": annotations}}
+	if _, err := c.patch(ctx, live, patch, metav1.PatchOptions{FieldManager: fieldManager(to.Name)}); err != nil {
+		return fmt.Errorf("hand it over to application %s: %w", to.Name, err)
+	}
+	return nil
+}
+
 func hasManager(live *unstructured.Unstructured, manager string) bool {
 	return slices.ContainsFunc(live.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Manager == manager })
 }

@@ -55,12 +55,21 @@ func (r *reconciler) prune(ctx context.Context, ref Ref) (keptBecause string, er
 	if err != nil || live == nil {
 		return "", err
 	}
-	switch claims := r.claims[r.normalizeRef(ref)]; {
-	case len(claims) > 0:
-		return "", r.transferToOtherApplication(ctx, r.record, live, claims)
+	claims := r.claims[r.normalizeRef(ref)]
+	// The manifests of an application that no peer has may be outdated, so they are not applied again.
+	current := slices.DeleteFunc(slices.Clone(claims), func(cl objectClaim) bool { return !r.isOnAPeer(cl.record) })
+	switch {
+	case len(current) > 0:
+		return "", r.transferToOtherApplication(ctx, r.record, live, current)
 	case deletionLosesData(ref) || isExemptFromPruning(live):
 		r.Log.Info("not pruning an object that may hold data; delete it when nobody needs it", "application", r.record.Name, "object", ref.String())
 		return "", nil
+	case len(claims) > 0:
+		other := claims[0].record
+		if r.record.owns(ref, live) && other.checkFormat() == nil {
+			err = r.handOver(ctx, other, live)
+		}
+		return fmt.Sprintf("it is also in application %s, which no peer has: see `controld applications`", other.Name), err
 	case !r.record.owns(ref, live):
 		return "someone else has created it", nil
 	case storesGeneratedValues(live), r.chart.generatesValuesIn(ref):

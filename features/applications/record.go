@@ -2,6 +2,7 @@ package applications
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -53,6 +54,12 @@ type Ref struct {
 
 func refOf(o *unstructured.Unstructured) Ref {
 	return Ref{o.GroupVersionKind().Group, o.GetKind(), o.GetNamespace(), o.GetName()}
+}
+
+// withDefaultNamespace lets the objects of two manifests be compared without asking the API which kinds have a namespace.
+func (r Ref) withDefaultNamespace() Ref {
+	r.Namespace = cmp.Or(r.Namespace, metav1.NamespaceDefault)
+	return r
 }
 
 func (r Ref) String() string { return r.Kind + " " + path.Join(r.Namespace, r.Name) }

@@ -35,6 +35,8 @@ type AllPeersStatus struct {
 type ChangeRequest struct {
 	Install string `query:"install"`
 	Remove  string `query:"remove"`
+	// FilesDeleted says that the caller has just deleted the files of Remove, so their objects have not moved to another file.
+	FilesDeleted bool `query:"filesDeleted"`
 	// Hooks is "false" for a removal that skips the application's hooks.
 	Hooks string `query:"hooks"`
 }

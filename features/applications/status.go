@@ -47,6 +47,8 @@ type Status struct {
 	FailedJobs []string `json:"failedJobs,omitempty"`
 	// DegradedObjects names the objects that cause the state Degraded.
 	DegradedObjects []string `json:"degradedObjects,omitempty"`
+	// SharedWith names the other applications that have some of its objects, other than namespaces.
+	SharedWith []string `json:"sharedWith,omitempty"`
 	// BrokenOn names the peer that causes the state Broken, if that is another peer.
 	BrokenOn string `json:"brokenOn,omitempty"`
 	// Warnings are the warnings from the last change, such as Pod Security violations. They do not affect
@@ -70,7 +72,7 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 	owners := map[Ref][]string{}
 	for _, name := range names {
 		for _, o := range all[name].Objects {
-			if o.Kind != "Namespace" && !slices.Contains(owners[o], name) {
+			if o = o.withDefaultNamespace(); o.Kind != "Namespace" && !slices.Contains(owners[o], name) {
 				owners[o] = append(owners[o], name)
 			}
 		}
@@ -80,7 +82,7 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 	for _, name := range names {
 		r := all[name]
 		s := r.status(peers)
-		s.Warnings = slices.Concat(r.FileWarnings, s.Warnings)
+		s.Warnings, s.SharedWith = slices.Concat(r.FileWarnings, s.Warnings), r.sharedWith(owners)
 		if broken[name] != "" {
 			s.State, s.Problem = Broken, broken[name]
 		}
@@ -106,29 +108,36 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 		switch {
 		case r.Stamp == "" || len(s.Peers) > 0 || s.State == Broken:
 		case s.Problem == "":
-			s.Problem = r.missingManifestsNote(owners)
+			s.Problem = s.missingManifestsNote()
 		default:
-			s.Warnings = append(s.Warnings, r.missingManifestsNote(owners))
+			s.Warnings = append(s.Warnings, s.missingManifestsNote())
 		}
-		if i := slices.IndexFunc(r.Objects, func(o Ref) bool { return len(owners[o]) > 1 }); i >= 0 && s.Problem == "" {
-			s.Problem = fmt.Sprintf("%s is in each of %s; where they differ, the one that was applied last counts", r.Objects[i], strings.Join(owners[r.Objects[i]], ", "))
+		if i := slices.IndexFunc(r.Objects, func(o Ref) bool { return len(owners[o.withDefaultNamespace()]) > 1 }); i >= 0 && s.Problem == "" {
+			s.Problem = fmt.Sprintf("%s is in each of %s; where they differ, the one that was applied last counts", r.Objects[i], strings.Join(owners[r.Objects[i].withDefaultNamespace()], ", "))
 		}
 		out = append(out, s)
 	}
 	return out, nil
 }
 
-// missingManifestsNote describes an application that no peer has. owners has the applications of each object.
-func (r *Record) missingManifestsNote(owners map[Ref][]string) string {
-	note := fmt.Sprintf("it keeps running, but no peer has its manifests: install it again, or delete it with `controld applications remove %s`", r.Name)
-	var others []string
+// sharedWith returns the other applications that have some of the record's objects. owners has the applications of each object.
+func (r *Record) sharedWith(owners map[Ref][]string) (others []string) {
 	for _, ref := range r.Objects {
-		others = append(others, owners[ref]...)
+		for _, name := range owners[ref.withDefaultNamespace()] {
+			if name != r.Name && !slices.Contains(others, name) {
+				others = append(others, name)
+			}
+		}
 	}
 	slices.Sort(others)
-	others = slices.DeleteFunc(slices.Compact(others), func(name string) bool { return name == r.Name })
-	if len(others) > 0 {
-		note += ", which keeps the objects that are also in " + strings.Join(others, ", ")
+	return others
+}
+
+// missingManifestsNote describes an application that no peer has.
+func (s Status) missingManifestsNote() string {
+	note := fmt.Sprintf("it keeps running, but no peer has its manifests: install it again, or delete it with `controld applications remove %s`", s.Name)
+	if len(s.SharedWith) > 0 {
+		note += ", which keeps the objects that are also in " + strings.Join(s.SharedWith, ", ")
 	}
 	return note
 }
@@ -177,13 +186,19 @@ func (r *Record) status(peers map[string]string) Status {
 	if r.hookFailed() {
 		s.FailedHook = r.release.Operation.hookEvent()
 	}
+	s.Peers = r.peerNames(peers)
+	return s
+}
+
+// peerNames returns the sorted names of the holders that are still peers.
+func (r *Record) peerNames(peers map[string]string) (names []string) {
 	for id := range r.Holders {
 		if peers[id] != "" {
-			s.Peers = append(s.Peers, peers[id])
+			names = append(names, peers[id])
 		}
 	}
-	slices.Sort(s.Peers)
-	return s
+	slices.Sort(names)
+	return names
 }
 
 // WithBroken returns all with the state Broken for the entries that another peer cannot use. reasons is the result of

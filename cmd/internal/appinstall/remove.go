@@ -38,7 +38,7 @@ func (i Installer) Remove(ctx context.Context, noHooks bool) error {
 			return i.refuse(err)
 		}
 	}
-	request := applications.ChangeRequest{Remove: i.Name}
+	request := applications.ChangeRequest{Remove: i.Name, FilesDeleted: hadFiles}
 	if noHooks {
 		request.Hooks = "false"
 	}
@@ -51,6 +51,9 @@ func (i Installer) Remove(ctx context.Context, noHooks bool) error {
 	case err != nil:
 	case s.Name != "":
 		fmt.Fprintf(i.Out, "application %s keeps running, because it is still in the applications directory of %s\n", i.Name, strings.Join(s.Peers, ", "))
+	case len(i.find(all).SharedWith) > 0:
+		fmt.Fprintf(i.Out, "application %s is removed, but the objects that are also in %s keep running: see `controld applications`\n"+
+			"its namespaces, PVCs and CRDs are kept too\n", i.Name, strings.Join(i.find(all).SharedWith, ", "))
 	default:
 		fmt.Fprintf(i.Out, "application %s is removed; its namespaces, PVCs and CRDs are kept\n", i.Name)
 	}

@@ -19,6 +19,8 @@ import (
 // removalDaemon has the application shop until it is removed by name.
 type removalDaemon struct {
 	isDown, isRemoved bool
+	filesDeleted      bool
+	sharedWith        []string
 	onOtherPeers      []applications.Status
 }
 
@@ -27,9 +29,10 @@ func (d *removalDaemon) Send(route hostapi.Spec, r *http.Request) (*http.Respons
 		return nil, errors.New("connection refused")
 	}
 	d.isRemoved = d.isRemoved || r.URL.Query().Get("remove") == "shop"
+	d.filesDeleted = d.filesDeleted || r.URL.Query().Get("filesDeleted") == "true"
 	var all []applications.Status
 	if !d.isRemoved {
-		all = append(all, applications.Status{Name: "shop", State: applications.Applied})
+		all = append(all, applications.Status{Name: "shop", State: applications.Applied, SharedWith: d.sharedWith})
 	}
 	response := httptest.NewRecorder()
 	var err error
@@ -84,6 +87,27 @@ func TestRemove_OutcomeAndFilesLeft(t *testing.T) {
 				t.Errorf("got the files %q, want %q", got, want)
 			}
 		})
+	}
+}
+
+func TestRemove_SaysWhetherItDeletedTheFiles(t *testing.T) {
+	for _, hasFile := range []bool{true, false} {
+		file, daemon := t.TempDir()+"/shop.yaml", &removalDaemon{}
+		if hasFile {
+			writeTestFile(t, file, installedMarker)
+		}
+		if err := (Installer{Name: "shop", File: file, Daemon: daemon, Out: io.Discard}).Remove(t.Context(), false); err != nil || daemon.filesDeleted != hasFile {
+			t.Errorf("got %v and filesDeleted=%t, want %t", err, daemon.filesDeleted, hasFile)
+		}
+	}
+}
+
+func TestRemove_NamesTheApplicationThatKeepsObjects(t *testing.T) {
+	var out strings.Builder
+	file := writeTestFile(t, t.TempDir()+"/shop.yaml", installedMarker)
+	err := Installer{Name: "shop", File: file, Daemon: &removalDaemon{sharedWith: []string{"web"}}, Out: &out}.Remove(t.Context(), false)
+	if err != nil || !strings.Contains(out.String(), "also in web keep running") {
+		t.Errorf("got %v and the output %q, want it to name web", err, out.String())
 	}
 }
 

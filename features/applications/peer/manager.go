@@ -110,7 +110,7 @@ func (m *Manager) Apply(ctx context.Context, ready func()) error {
 	conf := api.LoopbackConfigAs(applicationsUser)
 	conf.UserAgent = "controld/applications"
 	conf.WarningHandlerWithContext = applications.WarningHandler{}
-	a := applications.Applier{Log: m.Log}
+	a := applications.Applier{Log: m.Log, Peers: m.MemberNames}
 	if a.Kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return err
 	}
@@ -149,6 +149,8 @@ func (m *Manager) changeApplications(ctx context.Context, q applications.ChangeR
 	watcher, err := m.manifestWatcher()
 	switch {
 	case err != nil:
+	case q.Remove != "" && q.FilesDeleted:
+		err = watcher.Uninstall(ctx, q.Remove, q.Hooks == "false")
 	case q.Remove != "":
 		err = watcher.Remove(ctx, q.Remove, q.Hooks == "false")
 	case q.Install != "":
