@@ -50,6 +50,18 @@ type Settings struct {
 // Hardened reports whether the protections of the standard profile apply.
 func (s Settings) Hardened() bool { return s.Profile != Legacy }
 
+// Stricter returns the stricter value of each setting.
+func (s Settings) Stricter(other Settings) Settings {
+	if other.Profile == CIS || s.Profile == Legacy {
+		s.Profile = other.Profile
+	}
+	if other.TLSMinVersion == "1.3" {
+		s.TLSMinVersion = other.TLSMinVersion
+	}
+	s.PodEncryption = cmp.Or(s.PodEncryption, other.PodEncryption)
+	return s
+}
+
 // Validate rejects values that this release does not know.
 func (s Settings) Validate() error {
 	switch {

@@ -87,7 +87,7 @@ func finishSnapshotRestore(c *cobra.Command, snapshot string, o enroll.RestoreOp
 }
 
 func restoreCommand(f *flags) *cobra.Command {
-	var skip, alone, discardSecrets bool
+	var skip, alone, discardSecrets, rollBackSecurity bool
 	var keyFile, name string
 	var place enroll.Place
 	var rev *enroll.Revision
@@ -99,8 +99,9 @@ func restoreCommand(f *flags) *cobra.Command {
 			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
 			"other peers set their data aside and rejoin automatically, so run the command on\n" +
 			"one peer only. The snapshot is verified and decrypted before anything is changed.\n" +
-			"Keys, revocations and finished Jobs are not rolled back. The exit code is 2 if\n" +
-			"the cluster runs, but some of its state could not be checked or kept.\n\n" +
+			"Keys, revoked access, stricter security settings and finished Jobs are not rolled\n" +
+			"back. The exit code is 2 if the cluster runs, but some of its state could not be\n" +
+			"checked or kept.\n\n" +
 			"With --namespace, the cluster keeps running. The namespace's deleted objects are\n" +
 			"created again, its changed objects are reverted, and newer objects are kept.\n" +
 			"PVCs are bound to their old volumes if those still exist. The exit code is then\n" +
@@ -120,6 +121,9 @@ func restoreCommand(f *flags) *cobra.Command {
 			isPartial, err := restoresNamespace(c)
 			if err != nil {
 				return err
+			}
+			if isPartial && rollBackSecurity {
+				return errors.New("--roll-back-security applies only to a restore of the whole cluster: leave it out when you use --namespace")
 			}
 			if isPartial {
 				partial.source.keyFile, partial.source.skipHashCheck, partial.source.discardSecrets = keyFile, skip, discardSecrets
@@ -145,7 +149,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			defer done()
 			o := enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name,
-				Alone: alone, DiscardUnreadableSecrets: discardSecrets,
+				Alone: alone, DiscardUnreadableSecrets: discardSecrets, RollBackSecurity: rollBackSecurity,
 				Amend: amend.State, ReadLiveState: supportbundle.ReadRaftCopy, CheckSettings: daemon.CheckFeatureGates,
 			}
 			restored, err := confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
@@ -163,6 +167,7 @@ func restoreCommand(f *flags) *cobra.Command {
 	partial.addFlags(c)
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	c.Flags().BoolVar(&discardSecrets, "discard-unreadable-secrets", false, "restore without the Secrets whose encryption key is lost")
+	c.Flags().BoolVar(&rollBackSecurity, "roll-back-security", false, "also undo the hardening, and the removal of access, that happened after the snapshot")
 	c.Flags().BoolVar(&alone, "alone", false, "test the restore on a spare host, without contacting other peers, nodes or backup destinations")
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed on a host that is not a peer")
 	c.Flags().StringVar(&name, "name", "", "name of this peer, with --recovery-key (default: the host name in lower case)")

@@ -158,7 +158,7 @@ func TestRestore_ProtectsData(t *testing.T) {
 	})
 }
 
-func TestRestore_DistrustsTaintsAddressesAndAccess(t *testing.T) {
+func TestRestore_DistrustsTaintsAndAddresses(t *testing.T) {
 	type objects = []storedObject
 	type texts = map[string]string
 	tainted := func(key string) storedObject {
@@ -167,7 +167,6 @@ func TestRestore_DistrustsTaintsAddressesAndAccess(t *testing.T) {
 	off, p := tainted("node.kubernetes.io/out-of-service"), storedPod("p", "", "spec: {nodeName: n1}, status: {podIPs: [{ip: 10.244.1.2}]}")
 	slice := objectOfKind("discovery.k8s.io/v1", "EndpointSlice", "endpointslices/shop")("web",
 		"labels: {endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}", "endpoints: [{addresses: [10.244.1.2], targetRef: {namespace: shop, name: p}}]")
-	binding := objectOfKind("rbac.authorization.k8s.io/v1", "RoleBinding", "rolebindings/shop")("ann", "", "")
 	runRestoreCases(t, map[string]restoreCase{
 		"node is back in service": {objects{off}, objects{}, texts{off.key: "!taints"}},
 		"node may be in service":  {objects{off}, nil, texts{off.key: "!taints", "": "n1 node.kubernetes.io/out-of-service"}},
@@ -176,7 +175,7 @@ func TestRestore_DistrustsTaintsAddressesAndAccess(t *testing.T) {
 		"taint evicts nothing":    {objects{tainted("dedicated")}, objects{}, texts{off.key: "taints"}},
 		"address is confirmed":    {objects{p, slice}, objects{p}, texts{p.key: "10.244.1.2", slice.key: "10.244.1.2"}},
 		"address is unconfirmed":  {objects{p, slice}, nil, texts{p.key: "!10.244.1.2", slice.key: "!10.244.1.2"}},
-		"binding was deleted":     {objects{binding}, objects{}, texts{"": "RoleBinding shop/ann"}},
+		"node was deleted":        {objects{storedNode("n2", "", "")}, objects{}, texts{"": "Delete them again:\n    n2"}},
 	})
 }
 

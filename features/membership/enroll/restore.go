@@ -52,6 +52,8 @@ type RestoreOptions struct {
 	Alone bool
 	// DiscardUnreadableSecrets omits the encrypted objects whose key is lost, instead of refusing.
 	DiscardUnreadableSecrets bool
+	// RollBackSecurity returns the security settings, RBAC, ServiceAccounts and Pod Security labels to the snapshot.
+	RollBackSecurity bool
 	// Yes does it; else it is only said what would be done.
 	Yes bool
 	// DryRun only prints the plan, and succeeds.
@@ -169,8 +171,11 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	if o.DryRun || !o.Yes {
 		if o.ReadLiveState == nil {
-			announceSecurityChange(o.Config.StateDir, s, nil, say)
-		} else if _, err := o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say); err != nil {
+			_, err = o.keepSecuritySettings(s, nil, say)
+		} else {
+			_, err = o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say)
+		}
+		if err != nil {
 			return err
 		}
 		return unconfirmedResult(o.DryRun)

@@ -3,6 +3,7 @@ package enroll
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -61,7 +62,10 @@ func (o *RestoreOptions) readReplacedForPreview(r restoreTarget, printf func(str
 // rollback. It changes only s, so that the preview can run it too. replaced is nil if that state is lost.
 // complete is false if a step has failed that must not stop the restore.
 func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, r restoreTarget, keys *restoreKeys, printf func(string, ...any)) (complete bool, err error) {
-	announceSecurityChange(o.Config.StateDir, s, replaced, printf)
+	hardens, err := o.keepSecuritySettings(s, replaced, printf)
+	if err != nil {
+		return false, err
+	}
 	if err := o.Revision.raiseAbove(s, replaced, printf); err != nil {
 		return false, err
 	}
@@ -69,9 +73,18 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	if replaced != nil && r.sealedDocument != nil && replaced.Revision() < snapshotRevision {
 		replaced = nil
 	}
+	if hardens {
+		own, _ := o.ownDocument(replaced)
+		keys.hardened, keys.Cluster = true, unionOfKeys(own.SecretKeys, keys.Cluster)
+	}
 	if !r.isNewHost {
 		if err := o.keepCurrentKeys(s, replaced, r, keys, printf); err != nil {
 			return false, err
+		}
+	}
+	if hardens {
+		if err := keys.EncryptProtectedValues(ctx, s); err != nil {
+			return false, fmt.Errorf("encrypt the snapshot's Secrets: %.500s", err)
 		}
 	}
 	if o.Alone {
@@ -81,6 +94,12 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	if err := o.carryForward(ctx, s, replaced, snapshotRevision, keys, printf); err != nil {
 		printf("warning: a revocation may be undone, a generated password may be lost, or a hook may run again, because a record cannot be read: %.500s\n", err)
 		complete = false
+	}
+	if replaced == nil && !r.isNewHost && r.sealedDocument != nil {
+		if err := o.keepOwnSiteSettings(ctx, s, keys.Keyring, printf); err != nil {
+			printf("warning: the site's settings return to the snapshot, because this peer's copy cannot be used: %.500s\n", err)
+			complete = false
+		}
 	}
 	if err := restorestate.HoldUnfinishedApplications(ctx, s, keys.Keyring); err != nil {
 		printf("warning: the Jobs of an application may run again, because its record cannot be read: %.500s\n", err)
@@ -107,9 +126,10 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, keys *restoreKeys, printf func(string, ...any)) error {
 	tags, tagsErr := restorestate.ReadImageTags(s)
 	if replaced == nil {
-		printf("This host has no data that is newer than the snapshot. Afterwards, repeat any later revocation, replacement of a key,\n" +
-			"retirement of CAs and change of the fencing settings, and add later bundles again. Services and network policies\n" +
-			"ignore each pod until its node reports its address.\n")
+		printf("This host has no data that is newer than the snapshot, so the restore cannot know what has changed since. Access that\n" +
+			"was revoked returns. Afterwards, repeat any later revocation, hardening, replacement of a key, retirement of CAs and\n" +
+			"change of settings, and add later bundles again. Services and network policies ignore each pod until its node reports\n" +
+			"its address.\n")
 		printf("Any version of an application that you install may have run after the snapshot, so its Jobs and hooks wait until\n"+
 			"you start or skip them. The installation prints the commands. This lasts until you end it:\n%s.\n", applications.EndHoldAdvice)
 		printf("Passwords and keys that charts generated after the snapshot are lost. An application that is applied again may get\n" +
@@ -121,18 +141,20 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 	revertedTags, collectedTags, revertErr := tags.Restore(s, replaced)
 	generated, rolledBack, generatedErr := restorestate.KeepGeneratedValues(ctx, s, replaced, keys.Keyring)
 	reapplied, reappliedErr := restorestate.FindReappliedApplications(ctx, s, replaced, keys.Keyring)
-	printList := func(title string, items []string) {
-		if len(items) > 0 {
-			printf("%s:\n  %s\n", title, strings.Join(items, "\n  "))
-		}
-	}
-	printList("These have changed since the snapshot, and are not rolled back", kept)
-	printList("These image tags return to their content in the snapshot. To get the newer content, add or push it again", revertedTags)
-	printList("warning: these image tags keep their newer content, because the supply no longer has the earlier one. Add that again", collectedTags)
-	printList("These generated passwords and keys are newer than the snapshot, and are kept", generated)
-	printList("These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
-	printList("These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
+	printList(printf, "These have changed since the snapshot, and are not rolled back", kept)
+	printList(printf, "These image tags return to their content in the snapshot. To get the newer content, add or push it again", revertedTags)
+	printList(printf, "warning: these image tags keep their newer content, because the supply no longer has the earlier one. Add that again", collectedTags)
+	printList(printf, "These generated passwords and keys are newer than the snapshot, and are kept", generated)
+	printList(printf, "These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
+	printList(printf, "These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
 		"the current volumes. To keep that version, install it, or remove a newer application, on each peer\n"+
 		"that has it, after the restore. Its Jobs and hooks then wait until you start or skip them", reapplied)
-	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr)
+	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr, o.keepRevocations(ctx, s, replaced, keys.Keyring, printf))
+}
+
+// printList prints nothing if there are no items.
+func printList(printf func(string, ...any), title string, items []string) {
+	if len(items) > 0 {
+		printf("%s:\n  %s\n", title, strings.Join(items, "\n  "))
+	}
 }

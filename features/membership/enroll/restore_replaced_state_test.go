@@ -66,6 +66,7 @@ func TestRestore_UnhardenedSnapshotWithRetiredCAsKeepsRecoveryKey(t *testing.T) 
 	replaced := store.New(store.Options{})
 	check(replaced.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: sealed}}).Err)
 
+	o.RollBackSecurity = true
 	_, err = restoreInMemory(t, o, s, replaced)
 	check(err)
 	key, err := seal.ParseRecoveryKey(recoveryKey)

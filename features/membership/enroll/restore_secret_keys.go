@@ -38,8 +38,8 @@ type restoreKeys struct {
 	restorestate.Keyring
 	// activeConfig is the text of Keyring.Active.
 	activeConfig []byte
-	// hardened is false if the snapshot uses none of the cluster's own keys. The restored cluster then gets none, because
-	// it returns to the legacy profile.
+	// hardened is false if the snapshot uses none of the cluster's own keys. The restored cluster then gets none,
+	// unless it keeps the current security profile.
 	hardened bool
 }
 

@@ -1,36 +1,89 @@
 package enroll
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
+	"fmt"
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/features/restore/restorestate"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// announceSecurityChange tells the operator if restoring s changes the settings of a hardened cluster. It prefers
-// the settings in replaced, which may be nil, because the peer's copy lags behind while hardening is in progress.
-func announceSecurityChange(stateDir string, s, replaced *store.Store, printf func(string, ...any)) {
-	current, _ := security.Load(stateDir) // A damaged copy must not prevent a restore.
+// rollBackSecurityFlag is the flag that sets RestoreOptions.RollBackSecurity.
+const rollBackSecurityFlag = "--roll-back-security"
+
+// currentSecurity returns the settings before the restore. It prefers those in replaced, which may be nil, because the
+// peer's copy lags behind while hardening is in progress.
+func currentSecurity(stateDir string, replaced *store.Store) security.Settings {
 	if replaced != nil {
 		var stored security.Settings
 		if _, err := (records.Store{Local: replaced}).Get(security.Key, &stored); err == nil && stored.Hardened() {
-			current = stored
+			return stored
 		}
 	}
-	if !current.Hardened() {
-		return
+	own, _ := security.Load(stateDir) // A damaged copy must not prevent a restore.
+	return own
+}
+
+// keepSecuritySettings gives s the stricter of its own and the current security settings, unless the operator rolls
+// them back. It reports whether that hardens the snapshot of a legacy cluster. replaced may be nil.
+func (o *RestoreOptions) keepSecuritySettings(s, replaced *store.Store, printf func(string, ...any)) (hardens bool, err error) {
+	current := currentSecurity(o.Config.StateDir, replaced)
+	var snapshot security.Record
+	if _, err := (records.Store{Local: s}).Get(security.Key, &snapshot); err != nil {
+		return false, fmt.Errorf("read the snapshot's security settings: %w: try another snapshot", err)
 	}
-	var restored security.Settings
-	if _, err := (records.Store{Local: s}).Get(security.Key, &restored); err != nil || restored == current {
-		return
+	stricter := snapshot.Stricter(current)
+	switch {
+	case !current.Hardened() || snapshot.Settings == current:
+		return false, nil
+	case o.RollBackSecurity || stricter == snapshot.Settings:
+		printf("The security settings return to those of the snapshot. `controld harden` changes them afterwards.\n  current:  %s\n  snapshot: %s\n", current, snapshot.Settings)
+		if !snapshot.Hardened() {
+			printf("Until then, the cluster does not encrypt Secrets with its own key, and copies of the current admin kubeconfig have no\npermissions. Each peer reissues its own admin kubeconfig.\n")
+		}
+		return false, nil
 	}
-	printf("The security settings return to those of the snapshot. `controld harden` changes them afterwards.\n  current:  %s\n  snapshot: %s\n", current, restored)
-	if !restored.Hardened() {
-		printf("Until then, the cluster does not encrypt Secrets with its own key, and copies of the current admin kubeconfig have no\npermissions. Each peer reissues its own admin kubeconfig.\n")
+	printf("The stricter security settings stay. To return to those of the snapshot, restore with %s.\n  restored: %s\n  snapshot: %s\n",
+		rollBackSecurityFlag, stricter, snapshot.Settings)
+	value, err := json.Marshal(security.NewRecord(stricter))
+	if err != nil {
+		return false, err
 	}
+	return !snapshot.Hardened(), putKey(s, security.Key, value)
+}
+
+// keepRevocations withholds the access that was revoked since the snapshot, and says how to get it back.
+func (o *RestoreOptions) keepRevocations(ctx context.Context, s, replaced *store.Store, keys restorestate.Keyring, printf func(string, ...any)) error {
+	if o.RollBackSecurity {
+		printf("Roles, bindings, ServiceAccounts and Pod Security labels return to the snapshot, with any access that was revoked since.\n")
+		return nil
+	}
+	changes, err := restorestate.KeepRevocations(ctx, s, replaced, keys)
+	printList(printf, "This access was removed after the snapshot, and is withheld. To get some of it back, grant it again with kubectl.\n"+
+		"To get all of it back, restore with "+rollBackSecurityFlag, changes.Withheld)
+	printList(printf, "This access was removed too, but returns because restored workloads or the cluster need it", changes.Needed)
+	printList(printf, "These namespaces keep their stricter Pod Security labels, which may reject the snapshot's pods. Change them with\n"+
+		"`kubectl label`, or restore with "+rollBackSecurityFlag, changes.PodSecurity)
+	return err
+}
+
+// keepOwnSiteSettings keeps the site's settings on a peer that has lost its store but has its copy of them.
+func (o *RestoreOptions) keepOwnSiteSettings(ctx context.Context, s *store.Store, keys restorestate.Keyring, printf func(string, ...any)) error {
+	state, err := siteconfig.ReadState(o.Config.StateDir)
+	if err != nil || state.Record == nil {
+		return err
+	}
+	kept, err := restorestate.KeepSiteSettings(ctx, s, *state.Record, keys)
+	if kept && err == nil {
+		printf("The site's settings stay as they are in this peer's copy, which is newer than the snapshot.\n")
+	}
+	return err
 }
 
 // keepAdminRevocation keeps admin kubeconfigs revoked on a peer that has lost its store but has its copy of the series.

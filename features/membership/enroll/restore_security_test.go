@@ -2,49 +2,116 @@ package enroll
 
 import (
 	"encoding/json"
-	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 	"github.com/tripod-cluster/tripod/store"
 )
 
-func TestRestore_AnnouncesChangedSecuritySettings(t *testing.T) {
-	for _, c := range []struct {
-		current, snapshot security.Profile
-		want              string
-	}{
-		{security.Legacy, security.Legacy, ""},
-		{security.CIS, security.CIS, ""},
-		{security.CIS, security.Standard, "snapshot: standard profile"},
-		{security.Standard, security.Legacy, "admin kubeconfig"},
-	} {
-		dir, s := t.TempDir(), store.New(store.Options{})
-		err := security.Sync(dir, security.Settings{Profile: c.current})
-		if err == nil && c.snapshot != security.Legacy {
-			record := security.NewRecord(security.Settings{Profile: c.snapshot})
-			err = records.Store{Local: s, Proposer: store.NewLocal(s)}.Write(t.Context(), map[string]any{security.Key: record})
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := ""
-		announceSecurityChange(dir, s, nil, func(format string, a ...any) { got += fmt.Sprintf(format, a...) })
-		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
-			t.Errorf("from %q to %q: got %q, want %q", c.current, c.snapshot, got, c.want)
-		}
+var profilesByStrictness = []security.Profile{security.Legacy, security.Standard, security.CIS}
+
+func drawSecuritySettings(t *rapid.T, label string) security.Settings {
+	settings := security.Settings{Profile: rapid.SampledFrom(profilesByStrictness).Draw(t, label+" profile")}
+	if settings.Hardened() {
+		settings.TLSMinVersion = rapid.SampledFrom([]string{"", "1.2", "1.3"}).Draw(t, label+" TLS")
+		settings.PodEncryption = rapid.SampledFrom([]string{"", security.WireGuard}).Draw(t, label+" pod encryption")
 	}
+	return settings
 }
 
-func TestRestore_AnnouncesTheLossOfHardeningThatThePeerHasNotApplied(t *testing.T) {
-	_, document := hardenedDocuments(t)
-	record, err := json.Marshal(security.NewRecord(security.Settings{Profile: security.CIS}))
+func jsonText[T any](t *testing.T, value T) string {
+	text, err := json.Marshal(value)
 	must(t, err)
-	snapshot, replaced := stateWithDocument(t, document, 100, nil), stateWithDocument(t, document, 200, map[string]string{security.Key: string(record)})
-	got, err := restoreInMemory(t, peerWithDocument(t, document), snapshot, replaced)
-	if want := "current:  cis profile"; err != nil || !strings.Contains(got, want) {
-		t.Errorf("got %q, %v, want %q", got, err, want)
+	return string(text)
+}
+
+func TestProperty_Restore_WeakensNoSecuritySettingWithoutTheFlag(t *testing.T) {
+	const secretKey, secret = "/registry/secrets/shop/a", `{"apiVersion":"v1","kind":"Secret"}`
+	_, hardened := hardenedDocuments(t)
+	// state returns a cluster's sealed document and store.
+	state := func(settings security.Settings, revision int64) (seal.Contents, *store.Store) {
+		document, values := hardened, map[string]string{secretKey: secret, siteconfig.RecordKey: jsonText(t, siteconfig.Record{Generation: revision})}
+		if !settings.Hardened() {
+			document.SecretKeys = nil
+			return document, stateWithDocument(t, document, revision, values)
+		}
+		for key, plain := range values {
+			stored, err := document.SecretKeys[0].Encrypt(key, []byte(plain))
+			must(t, err)
+			values[key] = string(stored)
+		}
+		values[security.Key] = jsonText(t, security.NewRecord(settings))
+		return document, stateWithDocument(t, document, revision, values)
+	}
+	property.Check(t, 60, func(rt *rapid.T) {
+		old, current := drawSecuritySettings(rt, "snapshot"), drawSecuritySettings(rt, "current")
+		_, s := state(old, 100)
+		document, replaced := state(current, 200)
+		o := peerWithDocument(t, document)
+		o.RollBackSecurity = rapid.Bool().Draw(rt, "flag")
+		if rapid.Bool().Draw(rt, "the store is lost") {
+			replaced = nil
+			must(t, security.Sync(o.Config.StateDir, current), siteconfig.WriteState(o.Config.StateDir, siteconfig.State{Record: &siteconfig.Record{Generation: 200}}))
+		}
+		out, err := restoreInMemory(t, o, s, replaced)
+		var got security.Settings
+		_, getErr := records.Store{Local: s}.Get(security.Key, &got)
+		restored, openErr := seal.OpenAsPeer(o.pkiDir(), storedValue(t, s, seal.Key))
+		must(t, err, getErr, openErr)
+
+		for _, want := range []security.Settings{old, current} {
+			isWeaker := slices.Index(profilesByStrictness, got.Profile) < slices.Index(profilesByStrictness, want.Profile) ||
+				got.MinTLS() < want.MinTLS() || got.PodEncryption < want.PodEncryption
+			if o.RollBackSecurity && got != old || !o.RollBackSecurity && isWeaker {
+				rt.Fatalf("got %s, from %s in the snapshot and %s before the restore", got, old, current)
+			}
+		}
+		if strings.Contains(out, "The stricter security settings stay") != (got != old) {
+			rt.Fatalf("got %s from the snapshot's %s, with the output %q", got, old, out)
+		}
+		read := func(key string) string {
+			stored := storedValue(t, s, key)
+			if !got.Hardened() {
+				return string(stored)
+			}
+			plain, err := restored.SecretKeys.Decrypt(key, stored)
+			if err != nil {
+				rt.Fatalf("%s: got %v, want a value that the hardened cluster has encrypted", key, err)
+			}
+			return string(plain)
+		}
+		if got := read(secretKey); got != secret {
+			rt.Fatalf("got the Secret %q, want %q", got, secret)
+		}
+		if site := read(siteconfig.RecordKey); !o.RollBackSecurity && !strings.Contains(site, `"generation":200`) {
+			rt.Fatalf("got the site's settings %s, want the current ones", site)
+		}
+	})
+}
+
+func TestRestore_WithholdsARevokedBindingWithoutTheFlag(t *testing.T) {
+	const key = "/registry/clusterrolebindings/ann"
+	old, current := hardenedDocuments(t)
+	for _, rollBack := range []bool{false, true} {
+		values := map[string]string{"/registry/namespaces/kube-system": `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"kube-system","uid":"u"}}`}
+		replaced := stateWithDocument(t, current, 200, values)
+		values[key] = `{"apiVersion":"rbac.authorization.k8s.io/v1","kind":"ClusterRoleBinding","metadata":{"name":"ann"},
+			"roleRef":{"kind":"ClusterRole","name":"edit"},"subjects":[{"kind":"User","name":"ann"}]}`
+		s, o := stateWithDocument(t, old, 100, values), peerWithDocument(t, current)
+		o.RollBackSecurity = rollBack
+		out, err := restoreInMemory(t, o, s, replaced)
+		must(t, err)
+		named := strings.Contains(out, "--roll-back-security:\n  ClusterRoleBinding ann, to ClusterRole edit: user ann")
+		if returned := storedValue(t, s, key) != nil; returned != rollBack || named == rollBack {
+			t.Errorf("with the flag %t: got the binding back: %t, and the output %q", rollBack, returned, out)
+		}
 	}
 }

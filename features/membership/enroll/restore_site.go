@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/restore/restorestate"
@@ -28,16 +27,11 @@ func (o *RestoreOptions) replaceHosts(
 	if volumes.CephIsLost {
 		printf("Ceph ran on the old hosts. Its PVCs stay Pending until you run `controld storage enable` and add disks.\n")
 	}
-	printList := func(title string, names []string) {
-		if len(names) > 0 {
-			printf("%s:\n  %s\n", title, strings.Join(names, "\n  "))
-		}
-	}
-	printList("These PVCs are filled from the backup when their pods are scheduled", volumes.Filled)
-	printList("warning: these PVCs were waiting for a restore, and get the older data of that set", volumes.Resumed)
-	printList("warning: these PVCs were excluded from the backup, and get new volumes without their data", volumes.Empty)
-	printList("warning: the set lacks the data of these PVCs. They stay Pending until you restore them from another set with --pvc", volumes.Pending)
-	printList("warning: these PVCs keep their PersistentVolumes, and are not filled from the backup", volumes.External)
+	printList(printf, "These PVCs are filled from the backup when their pods are scheduled", volumes.Filled)
+	printList(printf, "warning: these PVCs were waiting for a restore, and get the older data of that set", volumes.Resumed)
+	printList(printf, "warning: these PVCs were excluded from the backup, and get new volumes without their data", volumes.Empty)
+	printList(printf, "warning: the set lacks the data of these PVCs. They stay Pending until you restore them from another set with --pvc", volumes.Pending)
+	printList(printf, "warning: these PVCs keep their PersistentVolumes, and are not filled from the backup", volumes.External)
 	return len(volumes.Pending) == 0, nil
 }
 

@@ -5,6 +5,7 @@
 //     attachments from what the nodes report.
 //   - A volume that was rescued after the snapshot must not be deleted.
 //   - Revocations, and the other keys that keyRules marks, must not be rolled back.
+//   - Access that was revoked must not return, and Pod Security must not become weaker.
 //   - Every value must be readable with the keys that the cluster has now.
 //   - Pods, Jobs, CronJob runs and hooks that have finished since the snapshot must not run again.
 //   - A taint that was removed must not evict pods or detach volumes.

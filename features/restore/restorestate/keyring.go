@@ -119,6 +119,15 @@ func (k Keyring) put(ctx context.Context, s *store.Store, kv *mvccpb.KeyValue, p
 	return s.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: bytes.Clone(kv.Key), Value: bytes.Clone(stored), Lease: kv.Lease}}).Err
 }
 
+// putObject stores an object under key, encrypted as the restored cluster would do it.
+func (k Keyring) putObject(ctx context.Context, s *store.Store, key string, object runtime.Object) error {
+	plain, err := marshalObject(object)
+	if err != nil {
+		return err
+	}
+	return k.put(ctx, s, &mvccpb.KeyValue{Key: []byte(key)}, plain)
+}
+
 // MakeReadable ensures that the restored cluster can read every value in s. It rewrites the values that the active
 // configuration cannot read. It deletes those that no key decrypts, and returns the store keys of those that matter.
 func (k Keyring) MakeReadable(ctx context.Context, s *store.Store) (rewritten int, deleted []string, err error) {

@@ -58,7 +58,7 @@ var keyRules = []keyRule{
 	{applicationPrefix, fromSnapshot, ""},             // keepFinishedHooks amends the records.
 	{"/tripod/application-storage", fromSnapshot, ""}, // It says where the snapshot has those records.
 	{applications.LostChangesKey, fromSnapshot, ""},   // NoteLostApplicationChanges writes it.
-	{security.Key, fromSnapshot, ""},                  // This is the only way to undo hardening. The preview shows it.
+	{security.Key, fromSnapshot, ""},                  // Package enroll keeps the stricter settings.
 	{"/tripod/kubernetes/", fromSnapshot, ""},         // The objects belong to that version, which the peers then emulate.
 	{"/tripod/backup/state", fromSnapshot, ""},        // The leader reads the destination again.
 	{"/tripod/backup/volumes/", fromSnapshot, ""},     // The leader reads the destination again.
@@ -112,10 +112,12 @@ func (r keyRule) apply(ctx context.Context, restored, replaced *store.Store, sna
 		}
 		return deleteKey(restored, kv.Key)
 	})
-	if (r.prefix == peerTokensPrefix || r.prefix == siteconfig.Prefix) && len(keys.Cluster) == 0 { // A cluster that is not hardened would store them unencrypted.
-		return deleteErr
-	}
+	// A cluster whose hardening is undone would store these unencrypted.
+	needsKey := (r.prefix == peerTokensPrefix || r.prefix == siteconfig.Prefix) && len(keys.Cluster) == 0
 	return errors.Join(deleteErr, forEachKey(replaced, r.prefix, func(kv *mvccpb.KeyValue) error {
+		if needsKey && isEncrypted(kv) {
+			return nil
+		}
 		// After the restore of an earlier snapshot, replaced has a higher revision but may have older values.
 		if kv.ModRevision <= snapshotRevision || keys.sameValue(ctx, kv, getKey(restored, string(kv.Key))) {
 			return nil

@@ -21,8 +21,8 @@ type Review struct {
 	ClaimsWithoutVolume []string
 	// NewerVolumes has the PersistentVolumes that were created after the snapshot.
 	NewerVolumes []string
-	// ReturningAccess has the bindings, ServiceAccounts and Nodes that were deleted after the snapshot.
-	ReturningAccess []string
+	// ReturningNodes were deleted after the snapshot.
+	ReturningNodes []string
 	// Terminating has the namespaces and CRDs whose deletion will continue, with all their objects.
 	Terminating []string
 }
@@ -48,16 +48,13 @@ func FindObjectsToReview(ctx context.Context, restored, replaced *store.Store, e
 	if !c.sameCluster(ctx, restored, replaced) {
 		return review, err
 	}
-	findReturning := func(prefix, kind string) error {
-		return forEachKey(restored, prefix, func(kv *mvccpb.KeyValue) error {
+	err = errors.Join(err,
+		forEachKey(restored, nodePrefix, func(kv *mvccpb.KeyValue) error {
 			if !hasKey(replaced, string(kv.Key)) {
-				review.ReturningAccess = append(review.ReturningAccess, kind+" "+strings.TrimPrefix(string(kv.Key), prefix))
+				review.ReturningNodes = append(review.ReturningNodes, strings.TrimPrefix(string(kv.Key), nodePrefix))
 			}
 			return nil
-		})
-	}
-	err = errors.Join(err, findReturning("/registry/clusterrolebindings/", "ClusterRoleBinding"), findReturning(nodePrefix, "Node"),
-		findReturning("/registry/rolebindings/", "RoleBinding"), findReturning("/registry/serviceaccounts/", "ServiceAccount"),
+		}),
 		forEachKey(replaced, volumePrefix, func(kv *mvccpb.KeyValue) error {
 			if !hasKey(restored, string(kv.Key)) {
 				review.NewerVolumes = append(review.NewerVolumes, strings.TrimPrefix(string(kv.Key), volumePrefix))

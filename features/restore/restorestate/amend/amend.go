@@ -41,7 +41,7 @@ func State(ctx context.Context, restored, replaced *store.Store, encryptionConfi
 	printSection(out, "Review these objects",
 		formatNameList("These PVCs return as Bound, but their PersistentVolumes were deleted. If one cannot be mounted, recreate it", review.ClaimsWithoutVolume),
 		formatNameList("These PersistentVolumes are newer than the snapshot. Their data stays, but a new PVC may get an empty volume", review.NewerVolumes),
-		formatNameList("These were deleted, and grant access again", review.ReturningAccess),
+		formatNameList("These Nodes were deleted, and return. Delete them again", review.ReturningNodes),
 		formatNameList("These were being deleted. Their deletion continues, with all their objects", review.Terminating))
 	if err := errors.Join(snapshotErr, taintErr, deviceErr, readinessErr, stoppedErr, reviewErr); err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some objects could not be checked, such as %s\n", firstError(err))
