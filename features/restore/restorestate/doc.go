@@ -4,6 +4,7 @@
 //   - No node may mount a volume because of an attachment that was rolled back. controllers/attachdetach rebuilds the
 //     attachments from what the nodes report.
 //   - A volume that was rescued after the snapshot must not be deleted.
+//   - A PVC that got its volume after the snapshot must not be created again with an empty one.
 //   - Revocations, and the other keys that keyRules marks, must not be rolled back.
 //   - Access that was revoked must not return, and Pod Security must not become weaker.
 //   - Every value must be readable with the keys that the cluster has now.

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -49,12 +48,8 @@ func KeepGeneratedValues(ctx context.Context, restored, replaced *store.Store, k
 			}
 			return err
 		}
-		if key := namespacePrefix + latest.GetNamespace(); !hasKey(restored, key) {
-			namespace := &corev1.Namespace{}
-			if !c.get(ctx, replaced, namespaceResource, key, namespace) || namespace.DeletionTimestamp != nil {
-				return nil
-			}
-			if err := put(restored, []byte(key), getKey(replaced, key).Value); err != nil {
+		if !hasKey(restored, namespacePrefix+latest.GetNamespace()) {
+			if exists, err := c.keepNamespace(ctx, restored, replaced, latest.GetNamespace()); err != nil || !exists {
 				return err
 			}
 			name += ", with its namespace"

@@ -19,7 +19,7 @@ import (
 type Review struct {
 	// ClaimsWithoutVolume are Bound, but their PersistentVolume was deleted after the snapshot.
 	ClaimsWithoutVolume []string
-	// NewerVolumes has the PersistentVolumes that were created after the snapshot.
+	// NewerVolumes has the PersistentVolumes that were created after the snapshot, and that KeepNewerClaims has not copied.
 	NewerVolumes []string
 	// ReturningNodes were deleted after the snapshot.
 	ReturningNodes []string

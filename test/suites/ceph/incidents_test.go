@@ -21,20 +21,14 @@ func testRestore(t *testing.T) {
 	writers.WaitForCommit(t, "a commit on another host", func(c pgwriters.Commit) bool { return c.Instance != first })
 	operator.Run(t, "kubectl uncordon "+oldHost.Name())
 	later := newWitness(t, "later", operator)
-	volume := volumeOf(t, later.name)
 
 	operator.Run(t, "controld snapshot restore --yes /root/snapshot.db")
 	bed.AwaitHealthy(t)
-	operator.Run(t, "! kubectl get pvc later")
+	operator.Run(t, "kubectl get pvc later", "Bound")
 	inPod(t, "db-0", "true")
 	writers.WaitForProgress(t)
 	writers.CheckNoRowLost(t, operator)
 
-	// The provisioner would create this PV after 15 minutes.
-	bed.Apply(t, "default", fmt.Sprintf(`{apiVersion: v1, kind: PersistentVolume, metadata: {name: %[1]s}, spec: {storageClassName: shared, capacity: {storage: 1Gi},
- accessModes: [ReadWriteOnce], persistentVolumeReclaimPolicy: Delete, csi: {driver: ceph.tripod.dev, volumeHandle: shared/%[1]s}}}
-`, volume))
-	bed.Apply(t, "default", claim(later.name, "shared", "ReadWriteOnce", "1Gi", "volumeName: "+volume+","))
 	later.check(t, bed.Host(2))
 	later.remove(t)
 	awaitNoLastingBlocks(t, operator)

@@ -17,6 +17,7 @@ import (
 // or nil if that is lost or older than the snapshot. A failure is reported to out and does not stop the restore, which may
 // be the only way to get the cluster back. The result is false after a failure.
 func State(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
+	keptClaims := keepNewerClaims(ctx, restored, replaced, encryptionConfig, out)
 	protected := ProtectVolumes(ctx, restored, replaced, encryptionConfig, out)
 	snapshots, snapshotErr := restorestate.RetainVolumeSnapshots(ctx, restored, replaced, encryptionConfig)
 	taints, taintErr := restorestate.RemoveStaleTaints(ctx, restored, replaced, encryptionConfig)
@@ -40,14 +41,14 @@ func State(ctx context.Context, restored, replaced *store.Store, encryptionConfi
 	review, reviewErr := restorestate.FindObjectsToReview(ctx, restored, replaced, encryptionConfig)
 	printSection(out, "Review these objects",
 		formatNameList("These PVCs return as Bound, but their PersistentVolumes were deleted. If one cannot be mounted, recreate it", review.ClaimsWithoutVolume),
-		formatNameList("These PersistentVolumes are newer than the snapshot. Their data stays, but a new PVC may get an empty volume", review.NewerVolumes),
+		formatNameList("These PersistentVolumes are newer than the snapshot and have no PVC. They are not restored, but their data stays", review.NewerVolumes),
 		formatNameList("These Nodes were deleted, and return. Delete them again", review.ReturningNodes),
 		formatNameList("These were being deleted. Their deletion continues, with all their objects", review.Terminating))
 	if err := errors.Join(snapshotErr, taintErr, deviceErr, readinessErr, stoppedErr, reviewErr); err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some objects could not be checked, such as %s\n", firstError(err))
 		return false
 	}
-	return protected && keptFailovers && keptNodesDown && keptFinishedPods && preventedReruns && addressErr == nil
+	return keptClaims && protected && keptFailovers && keptNodesDown && keptFinishedPods && preventedReruns && addressErr == nil
 }
 
 // printSection prints results of formatNameList under a title, or nothing if all are empty.
