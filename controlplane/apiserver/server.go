@@ -233,7 +233,8 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	})
 
 	crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdPathValidator{})
-	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredClaimMutator{}, nodeFloorValidator{})
+	holds := restoreHoldMutator{config.KubeAPIs.ControlPlane.VersionedInformers.Core().V1().Namespaces().Lister()}
+	kube.AdmissionControl = admission.NewChainHandler(kube.AdmissionControl, restoredClaimMutator{}, holds, nodeFloorValidator{})
 	inside(&front.Config, func(next http.Handler) http.Handler {
 		return withAdmissionSkip(next, front.Authorization.Authorizer, front.Serializer)
 	})

@@ -27,6 +27,7 @@ import (
 	readdresspeer "github.com/tripod-cluster/tripod/features/readdress/peer"
 	replacementpeer "github.com/tripod-cluster/tripod/features/replacement/peer"
 	restorepeer "github.com/tripod-cluster/tripod/features/restore/peer"
+	"github.com/tripod-cluster/tripod/features/restore/podholds"
 	"github.com/tripod-cluster/tripod/features/security/peer/adminaccess"
 	"github.com/tripod-cluster/tripod/features/security/peer/cis"
 	"github.com/tripod-cluster/tripod/features/siteconfig/peer/sitesections"
@@ -120,6 +121,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		sitednspeer.Feature(local),
 		sitesections.Feature(local, p.certs.Rotator.Document, peer.NewAdmin(filepath.Join(o.RuntimeDir, filepath.Base(peer.AdminSocket)))),
 		restorepeer.Feature(p.api.Client),
+		podholds.Feature(local.API, local.Log),
 		adminaccess.Feature(local),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),

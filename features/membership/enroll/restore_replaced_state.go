@@ -134,6 +134,11 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 			"you start or skip them. The installation prints the commands. This lasts until you end it:\n%s.\n", applications.EndHoldAdvice)
 		printf("Passwords and keys that charts generated after the snapshot are lost. An application that is applied again may get\n" +
 			"other values than its volumes expect. Pods that are newer than the snapshot stop all at once.\n")
+		if o.BackupSet == nil { // A set has the volumes from the time of its snapshot.
+			printf("It is also unknown which PVCs, versions and pods came later. A newer PVC may be created again with an empty volume, and\n" +
+				"the snapshot's pods start at once, also beside a newer pod or on data that a newer version has migrated. If that would\n" +
+				"do harm, power off the nodes before the restore, and correct those workloads before you start the nodes.\n")
+		}
 		_, _, revertErr := tags.Restore(s, nil)
 		return errors.Join(tagsErr, revertErr, keepAdminRevocation(o.Config.StateDir, s, printf))
 	}
@@ -146,9 +151,9 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 	printList(printf, "warning: these image tags keep their newer content, because the supply no longer has the earlier one. Add that again", collectedTags)
 	printList(printf, "These generated passwords and keys are newer than the snapshot, and are kept", generated)
 	printList(printf, "These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
-	printList(printf, "These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
-		"the current volumes. To keep that version, install it, or remove a newer application, on each peer\n"+
-		"that has it, after the restore. Its Jobs and hooks then wait until you start or skip them", reapplied)
+	printList(printf, "These applications are applied again as they are installed on the peers. To return to the snapshot's version, install\n"+
+		"it, or remove a newer application, on each peer that has it, after the restore. Its Jobs and hooks then wait until you\n"+
+		"start or skip them", reapplied)
 	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr, o.keepRevocations(ctx, s, replaced, keys.Keyring, printf))
 }
 

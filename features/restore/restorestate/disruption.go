@@ -51,7 +51,7 @@ func FindStoppedPods(ctx context.Context, restored, replaced *store.Store, encry
 			return err
 		}
 		running[workloadName(pod)]++
-		if !c.get(ctx, restored, podResource, string(kv.Key), old) || old.UID != pod.UID || old.Spec.NodeName != pod.Spec.NodeName {
+		if !c.get(ctx, restored, podResource, string(kv.Key), old) || old.UID != pod.UID || old.Spec.NodeName != pod.Spec.NodeName || old.DeletionTimestamp != nil {
 			stopped[workloadName(pod)]++
 			total++
 		}

@@ -10,7 +10,7 @@
 //   - Every value must be readable with the keys that the cluster has now.
 //   - Pods, Jobs, CronJob runs and hooks that have finished since the snapshot must not run again.
 //   - A taint that was removed must not evict pods or detach volumes.
-//   - A StatefulSet pod that has failed over since the snapshot must not also start on its old node.
+//   - A pod must not start while a newer one may still write to its volume, or with an image that is older than the data.
 //   - Workloads must not return to a node that has been fenced or switched off since the snapshot.
 //   - Network policies and Services must not use a pod's old address, which another pod may have by now.
 package restorestate

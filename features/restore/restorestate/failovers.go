@@ -16,14 +16,13 @@ import (
 )
 
 // KeepMovedPods replaces each StatefulSet pod in restored with its successor in replaced, if that is on another node.
-// Otherwise the old node would start the pod again while the successor still runs. If the successor has a newer template,
-// the StatefulSet controller replaces it in the usual order.
+// That spares the application a restart.
 //
-// It returns the pods that it kept, and those whose successor depends on objects that the snapshot lacks, as
-// NAMESPACE/NAME. The arguments and the handling of errors are those of InvalidateAttachments.
-func KeepMovedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (kept, rolledBack []string, err error) {
+// It returns the pods that it kept, as NAMESPACE/NAME. HoldPods stops a successor whose template, or an object that it
+// depends on, is newer than the snapshot. The arguments and the handling of errors are those of InvalidateAttachments.
+func KeepMovedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (kept []string, err error) {
 	if replaced == nil {
-		return nil, nil, nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
@@ -43,15 +42,15 @@ func KeepMovedPods(ctx context.Context, restored, replaced *store.Store, encrypt
 		if exists := c.get(ctx, restored, podResource, string(kv.Key), old); !exists && !wanted || old.Spec.NodeName == latest.Spec.NodeName {
 			return nil
 		}
-		name := latest.Namespace + "/" + latest.Name
-		if set.UID != owner.UID || !c.dependenciesMatch(ctx, restored, replaced, latest) {
-			rolledBack = append(rolledBack, name)
+		revision := latest.Labels[appsv1.ControllerRevisionHashLabelKey]
+		hasNewerTemplate := revision != set.Status.UpdateRevision && revision != set.Status.CurrentRevision
+		if set.UID != owner.UID || hasNewerTemplate || !c.dependenciesMatch(ctx, restored, replaced, latest) {
 			return nil
 		}
-		kept = append(kept, name)
+		kept = append(kept, latest.Namespace+"/"+latest.Name)
 		return put(restored, kv.Key, kv.Value)
 	})
-	return kept, rolledBack, err
+	return kept, err
 }
 
 // wantsPod reports whether the ordinal in a pod's name is among the replicas of a StatefulSet.

@@ -23,24 +23,30 @@ func TestKeepMovedPods_SuccessorOnAnotherNode(t *testing.T) {
 	}
 	midFailover := state("old", "n1", "set", "pv")
 	midFailover.Apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(podPrefix + "shop/db-0")}})
-	if _, _, err := KeepMovedPods(t.Context(), midFailover, state("new", "n1", "set", "pv"), ""); err != nil || hasKey(midFailover, podPrefix+"shop/db-0") {
+	if _, err := KeepMovedPods(t.Context(), midFailover, state("new", "n1", "set", "pv"), ""); err != nil || hasKey(midFailover, podPrefix+"shop/db-0") {
 		t.Errorf("got %v or a pod on a node that the snapshot lacks, want neither", err)
 	}
-	if kept, _, err := KeepMovedPods(t.Context(), midFailover, state("new", "n2", "set", "pv"), ""); err != nil || len(kept) != 1 {
+	if kept, err := KeepMovedPods(t.Context(), midFailover, state("new", "n2", "set", "pv"), ""); err != nil || len(kept) != 1 {
 		t.Errorf("got %q, %v; want the successor of a pod that the snapshot lacks", kept, err)
 	}
+	upgraded := state("old", "n1", "set", "pv")
+	const set = `{"apiVersion":"apps/v1","kind":"StatefulSet","metadata":{"name":"db","uid":"set"},"status":{"currentRevision":"old","updateRevision":"old"}}`
+	upgraded.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry/statefulsets/shop/db"), Value: []byte(set)}})
+	if kept, err := KeepMovedPods(t.Context(), upgraded, state("new", "n2", "set", "pv"), ""); err != nil || len(kept) > 0 {
+		t.Errorf("got %q, %v; want no successor of another revision, which would hide the upgrade from HoldPods", kept, err)
+	}
 	for name, c := range map[string]struct{ node, owner, volume, want string }{
-		"moved":               {"n2", "set", "pv", "new [shop/db-0] []"},
-		"same node":           {"n1", "set", "pv", "old [] []"},
-		"unscheduled":         {"", "set", "pv", "old [] []"},
-		"node joined later":   {"n3", "set", "pv", "old [] [shop/db-0]"},
-		"another StatefulSet": {"n2", "other", "pv", "old [] [shop/db-0]"},
-		"another volume":      {"n2", "set", "other", "old [] [shop/db-0]"},
+		"moved":               {"n2", "set", "pv", "new [shop/db-0]"},
+		"same node":           {"n1", "set", "pv", "old []"},
+		"unscheduled":         {"", "set", "pv", "old []"},
+		"node joined later":   {"n3", "set", "pv", "old []"},
+		"another StatefulSet": {"n2", "other", "pv", "old []"},
+		"another volume":      {"n2", "set", "other", "old []"},
 	} {
 		restored, pod := state("old", "n1", "set", "pv"), &corev1.Pod{}
-		kept, rolledBack, err := KeepMovedPods(t.Context(), restored, state("new", c.node, c.owner, c.volume), "")
+		kept, err := KeepMovedPods(t.Context(), restored, state("new", c.node, c.owner, c.volume), "")
 		(&storageCodec{}).get(t.Context(), restored, podResource, podPrefix+"shop/db-0", pod)
-		if got := fmt.Sprintf("%s %v %v", pod.UID, kept, rolledBack); got != c.want || err != nil {
+		if got := fmt.Sprintf("%s %v", pod.UID, kept); got != c.want || err != nil {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 		}
 	}

@@ -81,8 +81,7 @@ func (a *siteAmender) amendPod(ctx context.Context, kv *mvccpb.KeyValue) error {
 	if _, isMirror := pod.Annotations[corev1.MirrorPodAnnotationKey]; isMirror || pod.DeletionTimestamp != nil || metav1.GetControllerOf(pod) != nil {
 		return deleteKey(a.state, kv.Key)
 	}
-	pod.Spec.NodeName, pod.Spec.EphemeralContainers = "", nil
-	pod.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: pod.Status.QOSClass, ResourceClaimStatuses: pod.Status.ResourceClaimStatuses}
+	unbind(pod)
 	return a.putObject(ctx, a.state, podResource, kv, pod)
 }
 

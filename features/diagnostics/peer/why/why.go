@@ -47,8 +47,10 @@ func (e Explainer) explainLocally(ctx context.Context, q peer.WhyQuery) (peer.Wh
 	if err != nil {
 		return why, explainMissingObject(ctx, client, q.Namespace, err)
 	}
+	isPod := false
 	switch why.Kind {
 	case "pod", "pods", "po":
+		isPod = true
 		why.Waits = append(why.Waits, podEventWaits(ctx, client, q.Namespace, q.Name)...)
 	case "namespace", "namespaces", "ns":
 		waits, err := importWaits(ctx, client, q.Name)
@@ -57,5 +59,6 @@ func (e Explainer) explainLocally(ctx context.Context, q peer.WhyQuery) (peer.Wh
 		}
 		why.Waits = append(why.Waits, waits...)
 	}
-	return why, nil
+	why.Waits, err = explainRestoreHolds(ctx, client, why, isPod)
+	return why, err
 }

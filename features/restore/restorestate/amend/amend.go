@@ -26,11 +26,11 @@ func State(ctx context.Context, restored, replaced *store.Store, encryptionConfi
 		formatNameList("These taints are not restored, because the nodes or devices may be in use again", taints),
 		formatNameList("These taints change from NoExecute to NoSchedule, because the devices may be in use again", devices))
 	readinessErr := restorestate.KeepReadiness(ctx, restored, replaced, encryptionConfig)
-	reportFailoverRisk(restored, out)
 	keptFailovers := keepFailovers(ctx, restored, replaced, encryptionConfig, out)
 	keptNodesDown := keepNodesDown(ctx, restored, replaced, encryptionConfig, out)
 	keptFinishedPods := keepFinishedPods(ctx, restored, replaced, encryptionConfig, out)
 	preventedReruns := preventReruns(ctx, restored, replaced, encryptionConfig, out)
+	heldPods := holdPods(ctx, restored, replaced, encryptionConfig, out)
 	addressErr := restorestate.UpdatePodAddresses(ctx, restored, replaced, encryptionConfig)
 	if addressErr != nil {
 		_, _ = fmt.Fprintf(out, "Warning: network policies may use the old addresses of some pods until their nodes report, such as %s\n", firstError(addressErr))
@@ -48,7 +48,7 @@ func State(ctx context.Context, restored, replaced *store.Store, encryptionConfi
 		_, _ = fmt.Fprintf(out, "Warning: some objects could not be checked, such as %s\n", firstError(err))
 		return false
 	}
-	return keptClaims && protected && keptFailovers && keptNodesDown && keptFinishedPods && preventedReruns && addressErr == nil
+	return keptClaims && protected && keptFailovers && keptNodesDown && keptFinishedPods && preventedReruns && heldPods && addressErr == nil
 }
 
 // printSection prints results of formatNameList under a title, or nothing if all are empty.

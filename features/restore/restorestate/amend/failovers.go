@@ -10,25 +10,13 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// reportFailoverRisk warns that a restore can undo a failover.
-func reportFailoverRisk(restored *store.Store, out io.Writer) {
-	if fencingpeer.EnabledIn(restored) {
-		_, _ = fmt.Fprint(out, "Fencing is enabled. A pod that has moved since the snapshot may start on its old node while its replacement\n"+
-			"still runs. If such a pod writes to NFS or a ReadWriteMany volume, scale it to zero before the restore.\n"+
-			"See \"Restore and recovery\" in the manual's page on fencing.\n")
-	}
-}
-
 // keepFailovers keeps a restore from moving StatefulSet pods back to nodes that were fenced after the snapshot.
 func keepFailovers(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
 	if !fencingpeer.EnabledIn(restored) && !fencingpeer.EnabledIn(replaced) {
 		return true
 	}
-	kept, rolledBack, err := restorestate.KeepMovedPods(ctx, restored, replaced, encryptionConfig)
-	if len(kept)+len(rolledBack) > 0 {
-		_, _ = fmt.Fprint(out, "Some StatefulSet pods have moved since the snapshot:\n", formatNameList("They stay on their current nodes", kept),
-			formatNameList("Warning: they move back, and may run twice until their current nodes have stopped them", rolledBack))
-	}
+	kept, err := restorestate.KeepMovedPods(ctx, restored, replaced, encryptionConfig)
+	printSection(out, "Some StatefulSet pods have moved since the snapshot", formatNameList("They stay on their current nodes", kept))
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked and may move back to their old nodes, such as %s\n", firstError(err))
 	}

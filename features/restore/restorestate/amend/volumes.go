@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/tripod-cluster/tripod/features/restore/restorestate"
 	"github.com/tripod-cluster/tripod/store"
@@ -18,6 +19,21 @@ func keepNewerClaims(ctx context.Context, restored, replaced *store.Store, encry
 		formatNameList("These cannot be used, because their volumes return to other PVCs", claims.Contested))
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some PVCs could not be kept, and may be created again with empty volumes, such as %s\n", firstError(err))
+	}
+	return err == nil
+}
+
+// holdPods keeps pods from writing beside a newer pod, or to the data of a newer version.
+func holdPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
+	holds, err := restorestate.HoldPods(ctx, restored, replaced, encryptionConfig, time.Now())
+	printSection(out, "Some pods wait for their volumes. `controld why pod NAME` says what for",
+		formatNameList("These newer pods stop first", holds.Writers),
+		formatNameList("These images do not run on volumes that a newer version has had. Apply that version again. If the older one\n"+
+			"  can use the data, run the command", holds.Versions))
+	printSection(out, "Some pods do not return to the snapshot",
+		formatNameList("These have no controller, and keep writing to their volumes", holds.KeptPods))
+	if err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked, and may write beside another pod or to newer data, such as %s\n", firstError(err))
 	}
 	return err == nil
 }

@@ -1,0 +1,155 @@
+// Package podholds ends the holds that a restore has put on volumes, and releases their pods. Package restorehold
+// describes the holds.
+//
+// It writes the holds of namespaces and the scheduling gates of pods. It deletes a held pod, which has never run, if its
+// StatefulSet has a newer template. A gate is removed only after the API has shown that no hold matches its pod.
+package podholds
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/api/restorehold"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+)
+
+const (
+	interval = 2 * time.Second
+	// lingerTime is how long a namespace is still visited after its last hold has ended, because an API server with an
+	// outdated cache may gate another pod.
+	lingerTime = time.Minute
+)
+
+// Feature runs on the leader.
+func Feature(api feature.API, log *slog.Logger) feature.Feature {
+	run := func(ctx context.Context) error {
+		r, lastError := &releaser{}, ""
+		delay.Repeat(ctx, interval, func() {
+			switch err := r.syncWith(ctx, api); {
+			case err == nil:
+				lastError = ""
+			case ctx.Err() == nil && err.Error() != lastError:
+				lastError = err.Error()
+				log.Warn("cannot release the pods that a restore holds; retrying", "err", err)
+			}
+		})
+		return nil
+	}
+	return feature.Feature{LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("restore-holds", run)}}
+}
+
+// releaser is the state of one leadership term.
+type releaser struct {
+	// lastActive says when each namespace last had a hold or a held pod. It is nil before the first search for pods.
+	lastActive map[string]time.Time
+}
+
+func (r *releaser) syncWith(ctx context.Context, api feature.API) error {
+	if err := api.AwaitReady(ctx); err != nil {
+		return err
+	}
+	client, err := api.Client()
+	if err != nil {
+		return err
+	}
+	namespaces, err := api.Informers().Core().V1().Namespaces().Lister().List(labels.Everything())
+	if err != nil {
+		return err
+	}
+	return r.sync(ctx, client, namespaces)
+}
+
+// sync makes no request in a cluster without holds, except the first time.
+func (r *releaser) sync(ctx context.Context, client kubernetes.Interface, cached []*corev1.Namespace) error {
+	if r.lastActive == nil {
+		held, err := client.CoreV1().Pods("").List(ctx, metav1.ListOptions{LabelSelector: restorehold.Gate})
+		if err != nil {
+			return fmt.Errorf("list the held pods: %w", err)
+		}
+		r.lastActive = map[string]time.Time{}
+		for i := range held.Items {
+			r.lastActive[held.Items[i].Namespace] = time.Now()
+		}
+	}
+	for _, namespace := range cached {
+		if len(restorehold.Of(namespace)) > 0 {
+			r.lastActive[namespace.Name] = time.Now()
+		}
+	}
+	var errs []error
+	for name, active := range r.lastActive {
+		switch err := syncNamespace(ctx, client, name); {
+		case apierrors.IsConflict(err): // The next pass reads the object again.
+		case err != nil:
+			errs = append(errs, fmt.Errorf("namespace %s: %w", name, err))
+		case time.Since(active) > lingerTime:
+			delete(r.lastActive, name)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func syncNamespace(ctx context.Context, client kubernetes.Interface, name string) error {
+	namespace, err := client.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	pods, err := client.CoreV1().Pods(name).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	holds := restorehold.Of(namespace)
+	remaining := remainingHolds(holds, pods.Items)
+	var errs []error
+	if !reflect.DeepEqual(remaining, holds) {
+		errs = append(errs, storeHolds(ctx, client, namespace, remaining))
+	}
+	for i := range pods.Items {
+		if pod := &pods.Items[i]; restorehold.IsGated(pod) && pod.DeletionTimestamp == nil {
+			errs = append(errs, syncPod(ctx, client, pod, remaining))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func storeHolds(ctx context.Context, client kubernetes.Interface, namespace *corev1.Namespace, holds []restorehold.Hold) error {
+	if err := restorehold.Set(namespace, holds); err != nil {
+		return err
+	}
+	_, err := client.CoreV1().Namespaces().Update(ctx, namespace, metav1.UpdateOptions{})
+	return err
+}
+
+func syncPod(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, holds []restorehold.Hold) error {
+	owner := metav1.GetControllerOf(pod)
+	if owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == "apps/v1" && slices.ContainsFunc(restorehold.Matching(holds, &pod.Spec), restorehold.Hold.IsVersionHold) {
+		set, err := client.AppsV1().StatefulSets(pod.Namespace).Get(ctx, owner.Name, metav1.GetOptions{})
+		if err != nil || !isSuperseded(pod, set) {
+			return err
+		}
+		unchanged := &metav1.Preconditions{UID: &pod.UID, ResourceVersion: &pod.ResourceVersion}
+		return client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{Preconditions: unchanged})
+	}
+	if len(restorehold.Matching(holds, &pod.Spec)) > 0 {
+		return nil
+	}
+	delete(pod.Labels, restorehold.Gate)
+	pod.Spec.SchedulingGates = slices.DeleteFunc(pod.Spec.SchedulingGates, func(g corev1.PodSchedulingGate) bool { return g.Name == restorehold.Gate })
+	_, err := client.CoreV1().Pods(pod.Namespace).Update(ctx, pod, metav1.UpdateOptions{})
+	return err
+}
