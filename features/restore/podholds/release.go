@@ -1,15 +1,9 @@
-// Package podholds ends the holds that a restore has put on volumes, and releases their pods. Package restorehold
-// describes the holds.
-//
-// It writes the holds of namespaces and the scheduling gates of pods. It deletes a held pod, which has never run, if its
-// StatefulSet has a newer template. A gate is removed only after the API has shown that no hold matches its pod.
 package podholds
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"slices"
 	"time"
@@ -17,58 +11,19 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/restorehold"
-	"github.com/tripod-cluster/tripod/controlplane/feature"
-	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
-const (
-	interval = 2 * time.Second
-	// lingerTime is how long a namespace is still visited after its last hold has ended, because an API server with an
-	// outdated cache may gate another pod.
-	lingerTime = time.Minute
-)
-
-// Feature runs on the leader.
-func Feature(api feature.API, log *slog.Logger) feature.Feature {
-	run := func(ctx context.Context) error {
-		r, lastError := &releaser{}, ""
-		delay.Repeat(ctx, interval, func() {
-			switch err := r.syncWith(ctx, api); {
-			case err == nil:
-				lastError = ""
-			case ctx.Err() == nil && err.Error() != lastError:
-				lastError = err.Error()
-				log.Warn("cannot release the pods that a restore holds; retrying", "err", err)
-			}
-		})
-		return nil
-	}
-	return feature.Feature{LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("restore-holds", run)}}
-}
+// lingerTime is how long a namespace is still visited after its last hold has ended, because an API server with an
+// outdated cache may gate another pod.
+const lingerTime = time.Minute
 
 // releaser is the state of one leadership term.
 type releaser struct {
 	// lastActive says when each namespace last had a hold or a held pod. It is nil before the first search for pods.
 	lastActive map[string]time.Time
-}
-
-func (r *releaser) syncWith(ctx context.Context, api feature.API) error {
-	if err := api.AwaitReady(ctx); err != nil {
-		return err
-	}
-	client, err := api.Client()
-	if err != nil {
-		return err
-	}
-	namespaces, err := api.Informers().Core().V1().Namespaces().Lister().List(labels.Everything())
-	if err != nil {
-		return err
-	}
-	return r.sync(ctx, client, namespaces)
 }
 
 // sync makes no request in a cluster without holds, except the first time.
