@@ -97,19 +97,26 @@ func (s site) loseQuorum(t *testing.T) {
 }
 
 // restoreSnapshot undoes the deletion of a Deployment, while the volume keeps what was written after the snapshot.
+// The application's pod with that volume has not changed, so it must keep running.
 func (s site) restoreSnapshot(t *testing.T) {
 	operator := s.Host(2)
+	s.prepareLaterChanges(t, operator)
+	const containers = kubectl + "get pod " + catalog.VolumePod + " -o 'jsonpath={.metadata.uid} {.status.containerStatuses[*].containerID}'"
+	unchanged := operator.Run(t, containers)
 	writeMarker(t, operator, "in-the-snapshot")
 	operator.Run(t, "rm -f /root/snapshot.db; controld snapshot save /root/snapshot.db")
 	s.app.CheckVolume(t, "after the snapshot")
 	writeMarker(t, operator, "after-the-snapshot")
+	s.makeLaterChanges(t, operator)
 	operator.Run(t, "kubectl delete deployment hello --cascade=foreground --timeout=3m")
 	before := status(t, operator)
 
-	t.Log(operator.Run(t, "controld snapshot restore --yes /root/snapshot.db 2>&1", attachmentsNotice))
+	t.Log(operator.Run(t, "controld snapshot restore --yes /root/snapshot.db 2>&1", attachmentsNotice, "user ann", "later/data-added-0"))
 	s.awaitNewCluster(t, before)
 	checkMarker(t, "in-the-snapshot", s.Peers()...)
 	operator.Await(t, "kubectl rollout status deployment/hello --timeout=20s")
+	s.checkLaterChanges(t, operator)
+	operator.AwaitEqual(t, containers, unchanged)
 	s.AwaitNoWarnings(t)
 }
 

@@ -26,7 +26,7 @@ type site struct {
 
 func TestCluster_KeepsItsDataForLife(t *testing.T) {
 	began, release := time.Now(), lastRelease(t)
-	bed := testbed.New(t, testbed.Spec{Name: "lifecycle", Peers: 3, Version: release, Images: []string{"web", "nginx", "client"}, Demo: true})
+	bed := testbed.New(t, testbed.Spec{Name: "lifecycle", Peers: 3, Version: release, Images: []string{"web", "nginx", "client", "csidriver"}, Demo: true})
 	t.Logf("the cluster was ready after %v", time.Since(began).Round(time.Second))
 	s := site{bed, catalog.On(bed), release}
 	for _, step := range []struct {
