@@ -114,7 +114,7 @@ func Default() Config {
 		MaxRequestsInFlight: 400, MaxMutatingRequestsInFlight: 200,
 		ElectionTimeout: Duration(750 * time.Millisecond), NodeMonitorGracePeriod: Duration(40 * time.Second), PodEvictionWait: Duration(5 * time.Minute),
 		SnapshotInterval: Duration(time.Hour), SnapshotKeep: 24, SnapshotDirectory: DefaultStateDir + "/snapshots",
-		BackupInterval: Duration(24 * time.Hour), BackupTime: "02:00", BackupKeep: 7,
+		BackupInterval: Duration(24 * time.Hour), BackupTime: "02:00", BackupKeep: 7, BackupKeepDaily: 7, BackupKeepWeekly: 4, BackupKeepMonthly: 6,
 		BackupVerifyInterval: Duration(7 * 24 * time.Hour), BackupFreezeTimeout: Duration(30 * time.Second),
 		SupplyLimit: "100Gi", SupplyKeep: Duration(30 * 24 * time.Hour),
 		LogLevel: "info",

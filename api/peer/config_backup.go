@@ -48,6 +48,12 @@ func (c *Config) validateBackups() error {
 		return fmt.Errorf("backupVerifyInterval: %v is out of range (1m to 744h, or 0s for none)", time.Duration(c.BackupVerifyInterval))
 	case c.BackupMiBPerSecond < 0 || c.BackupMiBPerSecond > 100000:
 		return fmt.Errorf("backupMiBPerSecond: %d is out of range (1 to 100000, or 0 for no limit)", c.BackupMiBPerSecond)
+	case c.BackupKeepDaily < 0 || c.BackupKeepDaily > 1000:
+		return fmt.Errorf("backupKeepDaily: %d is out of range (0 to 1000)", c.BackupKeepDaily)
+	case c.BackupKeepWeekly < 0 || c.BackupKeepWeekly > 1000:
+		return fmt.Errorf("backupKeepWeekly: %d is out of range (0 to 1000)", c.BackupKeepWeekly)
+	case c.BackupKeepMonthly < 0 || c.BackupKeepMonthly > 1000:
+		return fmt.Errorf("backupKeepMonthly: %d is out of range (0 to 1000)", c.BackupKeepMonthly)
 	case !c.HasBackupDestination(): // A Config that a program built without the remaining fields stays valid.
 	case c.BackupKeep < 1 || c.BackupKeep > 1000:
 		return fmt.Errorf("backupKeep: %d is out of range (1 to 1000)", c.BackupKeep)

@@ -74,8 +74,15 @@ type SiteConfig struct {
 	BackupInterval Duration `json:"backupInterval,omitempty" apply:"live"`
 	// BackupTime is the time of day from which the intervals count, in UTC.
 	BackupTime string `json:"backupTime,omitempty" apply:"live"`
-	// BackupKeep is the number of complete sets to keep, from 1 to 1000.
+	// BackupKeep is how many of the newest complete sets to keep, from 1 to 1000. This and the next three keys count
+	// scheduled and manual sets separately.
 	BackupKeep int `json:"backupKeep,omitempty" apply:"live"`
+	// BackupKeepDaily is the number of days for which to keep one set each, from 0 to 1000.
+	BackupKeepDaily int `json:"backupKeepDaily,omitempty" apply:"live"`
+	// BackupKeepWeekly is the number of weeks for which to keep one set each, from 0 to 1000.
+	BackupKeepWeekly int `json:"backupKeepWeekly,omitempty" apply:"live"`
+	// BackupKeepMonthly is the number of months for which to keep one set each, from 0 to 1000.
+	BackupKeepMonthly int `json:"backupKeepMonthly,omitempty" apply:"live"`
 	// BackupVerifyInterval is the time between verifications of all sets, from `1m` to `744h`. `0s` disables them.
 	BackupVerifyInterval Duration `json:"backupVerifyInterval,omitempty" apply:"live"`
 	// BackupFreezeTimeout is the longest pause of a pod's writes, from `1s` to `10m`.

@@ -28,9 +28,10 @@ func backupCreateCommand() *cobra.Command {
 	c := cli.Changing(&cobra.Command{
 		Use:   "create",
 		Short: "Create a backup set now",
-		Long: "Create a set, and then delete old sets according to backupKeep. Writes to a pod's\n" +
-			"volumes pause while they are captured. The backup continues if you interrupt\n" +
-			"the command; `controld backup cancel` stops it.\n\n" +
+		Long: "Create a set, and then delete the sets that have expired. A manual set never\n" +
+			"displaces a scheduled one. Writes to a pod's volumes pause while they are\n" +
+			"captured. The backup continues if you interrupt the command; `controld backup\n" +
+			"cancel` stops it.\n\n" +
 			"The command exits with 2 if the set was created with problems, such as a volume\n" +
 			"whose backup failed.",
 		Example: `  controld backup create

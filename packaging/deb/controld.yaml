@@ -151,12 +151,19 @@
 #backupSSH: {}
 #backupDirectory: {}
 
-# The leader creates a set each backupInterval, counted from backupTime in UTC, and
-# keeps the newest backupKeep complete sets. It reads all data back each backupVerifyInterval.
-# An interval is 1m to 744h, or 0s for never.
+# The leader creates a set each backupInterval (1m to 744h, or 0s for never), counted from
+# backupTime in UTC.
 #backupInterval: 24h
 #backupTime: "02:00"
+
+# Retention keeps the newest backupKeep complete sets, and one set for each of the last days,
+# weeks and months. It counts scheduled and manual sets separately.
 #backupKeep: 7
+#backupKeepDaily: 7
+#backupKeepWeekly: 4
+#backupKeepMonthly: 6
+
+# The leader reads all data back each backupVerifyInterval (1m to 744h, or 0s for never).
 #backupVerifyInterval: 168h
 
 # A backup pauses the writes to a pod's volumes for at most this long (1s to 10m).

@@ -90,6 +90,7 @@ func drawValues(t *rapid.T) peer.SiteConfig {
 	maybe(t, &c.PodEvictionWait, peer.Duration(rapid.Int64Range(0, int64(24*time.Hour)).Draw(t, "wait")))
 	maybe(t, &c.SnapshotInterval, 0)
 	maybe(t, &c.BackupKeep, rapid.IntRange(1, 1000).Draw(t, "keep"))
+	maybe(t, &c.BackupKeepMonthly, 0)
 	maybe(t, &c.BackupTime, fmt.Sprintf("%02d:30", rapid.IntRange(0, 23).Draw(t, "hour")))
 	bucket := snapshotapi.S3Config{Endpoint: "https://s3.example.com", Bucket: awkwardText.Draw(t, "bucket"), AccessKeyFile: "access", SecretKeyFile: "key"}
 	maybe(t, &bucket.CAFile, "ca")

@@ -124,7 +124,7 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 		problems = slices.Insert(problems, 0, retentionProblem+err.Error())
 	}
 	if full {
-		err = fmt.Errorf("%w: add space, or remove sets with `controld backup delete` and lower backupKeep", err)
+		err = fmt.Errorf("%w: add space, or remove sets with `controld backup delete` and lower backupKeep, backupKeepDaily, backupKeepWeekly or backupKeepMonthly", err)
 	}
 	return problems, err
 }

@@ -25,49 +25,6 @@ func isGood(set sitebackup.SetInfo, v sitebackup.Volume) bool {
 
 func hasBase(repository, base string) bool { return strings.HasPrefix(repository, base+"-") }
 
-// lacksOnlyHosts reports whether a set would be complete with the configuration files of all hosts.
-func lacksOnlyHosts(set sitebackup.SetInfo) bool {
-	hasFailed := func(v sitebackup.Volume) bool { return v.Outcome == sitebackup.Failed }
-	return set.State == sitebackup.Partial && len(set.MissingHosts) > 0 && len(set.MissingSupply) == 0 && !slices.ContainsFunc(set.Volumes, hasFailed)
-}
-
-// expired returns the sets that retention deletes. sets is ordered from the newest. Partial and damaged sets never
-// displace a complete one. Those that lack only configuration files are counted apart, because one unreadable file can make
-// all sets of a site partial.
-func expired(sets []sitebackup.SetInfo, keep int, existing []*volume, restores map[string]sitebackup.Restore) (ids []string) {
-	needsSet, hasCopy := map[string]bool{}, map[string]bool{}
-	for _, v := range existing {
-		needsSet[v.UID] = v.Outcome != sitebackup.Excluded
-	}
-	var complete, withoutHosts, others int
-	for _, set := range sets {
-		if isUnreadable(set) {
-			continue
-		}
-		retained := complete < keep
-		switch {
-		case set.State == sitebackup.Complete:
-			complete++
-		case lacksOnlyHosts(set):
-			withoutHosts++
-			retained = retained && withoutHosts <= keep
-		default:
-			others++
-			retained = retained && others <= keep
-		}
-		for _, v := range set.Volumes {
-			// The newest copy stays even if its repository is damaged, because most of it may be readable.
-			if needsSet[v.UID] && v.Outcome == sitebackup.Saved && (isGood(set, v) || !hasCopy[v.UID]) {
-				needsSet[v.UID], hasCopy[v.UID], retained = !isGood(set, v), true, true
-			}
-		}
-		if !retained && sitebackup.CheckUnneeded(set.ID, maps.Values(restores)) == nil {
-			ids = append(ids, set.ID)
-		}
-	}
-	return ids
-}
-
 // snapshotsOf returns the snapshots of the sets by repository.
 func snapshotsOf(sets []sitebackup.SetInfo) map[string][]string {
 	snapshots := map[string][]string{}
@@ -111,10 +68,10 @@ func (c *coordinator) applyRetention(ctx context.Context, s session, hasLeftover
 		return err
 	}
 	config := c.settings.current()
-	if destination.Name(config) != s.destination { // This backupKeep is meant for the new one.
+	if destination.Name(config) != s.destination { // This policy is meant for the new one.
 		return errDestinationChanged
 	}
-	return c.removeSets(ctx, s, sets, expired(sets, config.BackupKeep, in.volumes(), restores), hasLeftovers)
+	return c.removeSets(ctx, s, sets, newPolicy(config).expired(sets, in.volumes(), restores), hasLeftovers)
 }
 
 // delete removes a set and frees its space. The work outlasts the request, and a repeated request waits for it.

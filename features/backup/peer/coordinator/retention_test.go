@@ -18,12 +18,12 @@ func TestExpired_KeepsTwoCompleteSetsAndWhatIsNeeded(t *testing.T) {
 		var sets []sitebackup.SetInfo
 		restores := map[string]sitebackup.Restore{}
 		for i, letter := range history {
-			set := sitebackup.SetInfo{Set: sitebackup.Set{Format: 1, ID: fmt.Sprint(i)}, State: sitebackup.Partial}
+			set := sitebackup.SetInfo{Set: sitebackup.Set{Format: 1, ID: fmt.Sprint(i), MissingSupply: []string{"image"}}, State: sitebackup.Partial}
 			switch letter {
 			case 'c':
-				set.State = sitebackup.Complete
+				set.State, set.MissingSupply = sitebackup.Complete, nil
 			case 'h':
-				set.MissingHosts = map[string]string{"n1": "the node is down"}
+				set.MissingHosts, set.MissingSupply = map[string]string{"n1": "the node is down"}, nil
 			case 'd':
 				set.State = sitebackup.Damaged
 			case 'u':
@@ -38,7 +38,7 @@ func TestExpired_KeepsTwoCompleteSetsAndWhatIsNeeded(t *testing.T) {
 			}
 			sets = append(sets, set)
 		}
-		wantEqual(t, history, strings.Join(expired(sets, 2, newInventory("data").volumes(), restores), ""), want)
+		wantEqual(t, history, strings.Join(policy{newest: 2}.expired(sets, newInventory("data").volumes(), restores), ""), want)
 	}
 }
 
