@@ -18,6 +18,7 @@ const (
 	MarkerCopyObject = "destination-copy.json" // It keeps the sets readable if the marker is lost or corrupt.
 	SetsDir          = "sets"                  // ID.json is a manifest.
 	ChecksDir        = "checks"                // REPOSITORY.json is a Check.
+	PinsDir          = "pins"                  // The file ID, whatever it contains, keeps that set from being deleted.
 	RepositoriesDir  = "repositories"          // Each subdirectory is an ordinary restic repository.
 )
 

@@ -16,6 +16,8 @@ var (
 	CreateRoute  = commandRoute[hostapi.None, Run]("POST", "create", "Started a backup")
 	VerifyRoute  = commandRoute[SetRequest, Run]("POST", "verify", "Started a verification of the backups")
 	DeleteRoute  = commandRoute[SetRequest, hostapi.None]("POST", "delete", "Deleted a backup set")
+	PinRoute     = commandRoute[SetRequest, PinResult]("POST", "pin", "Pinned a backup set")
+	UnpinRoute   = commandRoute[SetRequest, PinResult]("POST", "unpin", "Unpinned a backup set")
 	CancelRoute  = commandRoute[hostapi.None, CancelResult]("POST", "cancel", "Cancelled a backup or verification")
 	ListRoute    = commandRoute[hostapi.None, SetList]("GET", "sets", hostapi.NotRecorded)
 	StatusRoute  = commandRoute[hostapi.None, Status]("GET", "status", hostapi.NotRecorded)
@@ -56,6 +58,12 @@ type InitRequest struct {
 // SetRequest names a set. A verification without a set covers all sets.
 type SetRequest struct {
 	Set string `json:"set,omitempty"`
+}
+
+// PinResult has the ID of the set that was pinned or unpinned.
+type PinResult struct {
+	Set    string `json:"set"`
+	Pinned bool   `json:"pinned"`
 }
 
 // CancelResult says what a cancellation has changed.

@@ -1,6 +1,9 @@
 package sitebackup
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // SetIDLayout formats the start of a backup, in UTC, as the ID of its set.
 const SetIDLayout = "20060102-150405"
@@ -114,8 +117,18 @@ const (
 type SetInfo struct {
 	Set
 	State SetState `json:"state"`
+	// Pinned keeps the set from being deleted.
+	Pinned bool `json:"pinned,omitempty"`
 	// Verified is the time of the oldest check, if all repositories have passed one since the set was finished.
 	Verified time.Time `json:"verified,omitzero"`
 	// Damage describes the damage by repository, or under the manifest's name if that is unreadable.
 	Damage map[string]string `json:"damage,omitempty"`
+}
+
+// CheckDeletable returns an error if the set is protected from retention and from `controld backup delete`.
+func (s SetInfo) CheckDeletable() error {
+	if s.Pinned {
+		return fmt.Errorf("set %s is pinned: run `controld backup unpin %[1]s` first", s.ID)
+	}
+	return nil
 }

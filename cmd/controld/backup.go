@@ -35,7 +35,8 @@ func backupCommand(f *flags) *cobra.Command {
   controld backup create
   controld backup list`,
 	}
-	c.AddCommand(backupInitCommand(), backupCreateCommand(), backupListCommand(f), backupVerifyCommand(), backupRestoreCommand(f), backupStatusCommand(), backupCancelCommand(), backupDeleteCommand())
+	c.AddCommand(backupInitCommand(), backupCreateCommand(), backupListCommand(f), backupVerifyCommand(), backupRestoreCommand(f), backupStatusCommand(), backupCancelCommand(),
+		backupPinCommand(), backupUnpinCommand(), backupDeleteCommand())
 	return c
 }
 
@@ -184,7 +185,8 @@ func backupDeleteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := sitebackup.CheckUnneeded(set.ID, slices.Values(status.Restores)); err != nil { // A dry run must show the refusal too.
+			// A dry run must show the refusal too.
+			if err := errors.Join(set.CheckDeletable(), sitebackup.CheckUnneeded(set.ID, slices.Values(status.Restores))); err != nil {
 				return err
 			}
 			remaining := 0

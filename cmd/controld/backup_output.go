@@ -52,14 +52,27 @@ func printBackupRow(w io.Writer, cells ...string) {
 	fmt.Fprintln(w, strings.Join(cells, "\t"))
 }
 
+// formatBackupKind names what decides the retention of a set.
+func formatBackupKind(s sitebackup.SetInfo) string {
+	switch {
+	case s.Pinned:
+		return "pinned"
+	case s.Format == 0:
+		return "-"
+	case s.Scheduled:
+		return "scheduled"
+	}
+	return "manual"
+}
+
 func printBackupSets(w io.Writer, sets []sitebackup.SetInfo) error {
 	if len(sets) == 0 {
 		return cli.Text("The destination has no backup sets.\n")(w)
 	}
-	t := cli.NewTable(w, "SET", "STATE", "STARTED", "VOLUMES", "SIZE", "ADDED", "VERIFIED")
+	t := cli.NewTable(w, "SET", "STATE", "STARTED", "VOLUMES", "SIZE", "ADDED", "VERIFIED", "KIND")
 	for _, s := range sets {
 		if s.Format == 0 {
-			printBackupRow(t, s.ID, string(s.State), "-", "-", "-", "-", "-")
+			printBackupRow(t, s.ID, string(s.State), "-", "-", "-", "-", "-", formatBackupKind(s))
 			continue
 		}
 		verified := formatBackupAge(s.Verified)
@@ -73,7 +86,7 @@ func printBackupSets(w io.Writer, sets []sitebackup.SetInfo) error {
 			}
 		}
 		printBackupRow(t, s.ID, string(s.State), formatBackupAge(s.Started), fmt.Sprintf("%d of %d", saved, len(s.Volumes)),
-			formatBackupSize(size), formatBackupSize(added), verified)
+			formatBackupSize(size), formatBackupSize(added), verified, formatBackupKind(s))
 	}
 	return t.Flush()
 }

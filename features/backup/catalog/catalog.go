@@ -1,5 +1,5 @@
-// Package catalog reads and writes the marker, the manifests and the checks of a backup destination, and chooses the
-// repositories and their passwords. It does not run restic. Callers must ensure that a destination has only one writer.
+// Package catalog reads and writes the marker, the manifests, the pins and the checks of a backup destination, and chooses
+// the repositories and their passwords. It does not run restic. Callers must ensure that a destination has only one writer.
 package catalog
 
 import (

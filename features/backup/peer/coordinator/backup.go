@@ -171,7 +171,7 @@ func failuresOf(set sitebackup.Set) []string {
 }
 
 func (b *backupRun) writeSet(ctx context.Context) error {
-	if err := b.session.Store.RemovePartial(ctx); err != nil {
+	if err := b.removePartial(ctx, b.session); err != nil {
 		return fmt.Errorf("remove interrupted uploads: %w", err)
 	}
 	if err := access.EnsureReserve(ctx, b.session.Store); err != nil {

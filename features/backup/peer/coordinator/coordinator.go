@@ -59,6 +59,7 @@ type coordinator struct {
 	summary  *summary
 	open     func(context.Context, sitebackup.Access) (session, error)
 	pruning  *sync.RWMutex
+	pinning  sync.Mutex
 	tasks    taskSlot
 
 	holds    *Holds

@@ -77,6 +77,8 @@ func routes(site Site, c *coordinator, r reporter) []hostapi.Handler {
 		hostapi.Handle(sitebackup.VerifyRoute, feature.OnLeader(site.Peer, sitebackup.VerifyRoute, requestTimeout, verify)),
 		hostapi.Handle(sitebackup.CancelRoute, feature.OnLeader(site.Peer, sitebackup.CancelRoute, requestTimeout, c.cancel)),
 		hostapi.Handle(sitebackup.DeleteRoute, feature.OnLeader(site.Peer, sitebackup.DeleteRoute, deleteTimeout, hostapi.NoResponse(c.delete))),
+		hostapi.Handle(sitebackup.PinRoute, feature.OnLeader(site.Peer, sitebackup.PinRoute, requestTimeout, c.pin)),
+		hostapi.Handle(sitebackup.UnpinRoute, feature.OnLeader(site.Peer, sitebackup.UnpinRoute, requestTimeout, c.unpin)),
 		hostapi.Handle(sitebackup.ListRoute, hostapi.NoRequest(c.list)),
 		hostapi.Handle(sitebackup.StatusRoute, func(context.Context, hostapi.None) (sitebackup.Status, error) { return r.status() }),
 		hostapi.Handle(sitebackup.BarrierRoute, c.barriers.serve),

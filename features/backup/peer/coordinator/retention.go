@@ -111,6 +111,9 @@ func (c *coordinator) deleteSet(ctx context.Context, s session, id string) error
 	if err != nil {
 		return err
 	}
+	if err := set.CheckDeletable(); err != nil {
+		return err
+	}
 	restores, err := c.restores(ctx)
 	if err != nil {
 		return err

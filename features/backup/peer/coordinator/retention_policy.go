@@ -29,7 +29,7 @@ func (p policy) expired(sets []sitebackup.SetInfo, existing []*volume, restores 
 			onePerPeriod(series, p.daily, dayOf), onePerPeriod(series, p.weekly, weekOf), onePerPeriod(series, p.monthly, monthOf))
 	}
 	for _, set := range sets {
-		if !isUnreadable(set) && !slices.Contains(kept, set.ID) && sitebackup.CheckUnneeded(set.ID, maps.Values(restores)) == nil {
+		if !isUnreadable(set) && set.CheckDeletable() == nil && !slices.Contains(kept, set.ID) && sitebackup.CheckUnneeded(set.ID, maps.Values(restores)) == nil {
 			ids = append(ids, set.ID)
 		}
 	}

@@ -1,0 +1,49 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/features/backup/peer/access"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+)
+
+func (c *coordinator) pin(ctx context.Context, request sitebackup.SetRequest) (sitebackup.PinResult, error) {
+	return c.setPinned(ctx, request.Set, true)
+}
+
+func (c *coordinator) unpin(ctx context.Context, request sitebackup.SetRequest) (sitebackup.PinResult, error) {
+	return c.setPinned(ctx, request.Set, false)
+}
+
+// setPinned is no task, because a set must be pinnable while the backup runs that would expire it. It only waits for a
+// deletion that has already read the pins.
+func (c *coordinator) setPinned(ctx context.Context, id string, pinned bool) (sitebackup.PinResult, error) {
+	waiting, stop := context.WithTimeout(ctx, requestTimeout/2)
+	defer stop()
+	if !delay.Until(waiting, 200*time.Millisecond, c.pruning.TryRLock) {
+		return sitebackup.PinResult{}, errors.New("old sets are being removed: try again when that has finished (see `controld backup status`)")
+	}
+	defer c.pruning.RUnlock()
+	s, err := c.open(ctx, sitebackup.ReadWrite)
+	if err != nil {
+		return sitebackup.PinResult{}, err
+	}
+	set, err := s.Find(ctx, id)
+	if err != nil {
+		return sitebackup.PinResult{}, err
+	}
+	c.pinning.Lock()
+	defer c.pinning.Unlock()
+	err = access.WithReserve(ctx, s.Store, func() error { return s.SetPinned(ctx, set.ID, pinned) })
+	return sitebackup.PinResult{Set: set.ID, Pinned: pinned}, err
+}
+
+// removePartial must not delete the upload of a pin.
+func (c *coordinator) removePartial(ctx context.Context, s session) error {
+	c.pinning.Lock()
+	defer c.pinning.Unlock()
+	return s.Store.RemovePartial(ctx)
+}
