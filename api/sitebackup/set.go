@@ -109,7 +109,7 @@ type SetState string
 // The states of a set.
 const (
 	Complete SetState = "complete"
-	Partial  SetState = "partial" // The backup of a volume, an image, a package or a host's configuration failed.
+	Partial  SetState = "partial" // It lacks a volume that has not opted out, an image, a package or a host's configuration.
 	Damaged  SetState = "damaged"
 )
 

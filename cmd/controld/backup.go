@@ -81,10 +81,10 @@ func backupListCommand(f *flags) *cobra.Command {
 	return cli.Reporting(&cobra.Command{
 		Use:   "list [SET]",
 		Short: "List the backup sets, or the volumes of one set",
-		Long: `List the sets at the destination, newest first. A set is partial if the backup
-of a volume, an image, a package or a host's configuration failed, and damaged
-if a verification found a fault. On a host that is not a peer, the command reads
-the destination in controld.yaml directly.
+		Long: `List the sets at the destination, newest first. A set is partial if it lacks a
+volume that has not opted out, an image, a package or a host's configuration.
+It is damaged if a verification found a fault. On a host that is not a peer, the
+command reads the destination in controld.yaml directly.
 
 ` + backupSetHelp,
 		Example: `  controld backup list

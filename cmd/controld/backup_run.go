@@ -33,7 +33,7 @@ func backupCreateCommand() *cobra.Command {
 			"captured. The backup continues if you interrupt the command; `controld backup\n" +
 			"cancel` stops it.\n\n" +
 			"The command exits with 2 if the set was created with problems, such as a volume\n" +
-			"whose backup failed.",
+			"that could not be saved.",
 		Example: `  controld backup create
   controld backup create --no-wait`,
 		Args: cobra.NoArgs,

@@ -122,7 +122,7 @@ func describe(set sitebackup.Set, checks map[string]sitebackup.Check) sitebackup
 		switch v.Outcome {
 		case sitebackup.Saved:
 			parts = append(parts, v.Data)
-		case sitebackup.Failed:
+		case sitebackup.Failed, sitebackup.Unsupported:
 			info.State = sitebackup.Partial
 		}
 	}

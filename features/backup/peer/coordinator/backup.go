@@ -111,8 +111,10 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 	}
 	var failedBases []string
 	for _, v := range b.set.Volumes {
-		if v.Outcome == sitebackup.Failed {
+		if v.Outcome == sitebackup.Failed || v.Outcome == sitebackup.Unsupported {
 			problems = append(problems, fmt.Sprintf("volume %s was not backed up: %s", v.Key(), v.Reason))
+		}
+		if v.Outcome == sitebackup.Failed {
 			failedBases = append(failedBases, catalog.VolumeBase(v.UID))
 		}
 	}
@@ -156,7 +158,7 @@ func (b *backupRun) scheduleRetry(ctx context.Context) {
 	}
 }
 
-// failuresOf returns the items of the supply, the hosts and the volumes that make a set partial.
+// failuresOf returns the items of the supply, the hosts and the volumes that a set lacks, and that another attempt may save.
 func failuresOf(set sitebackup.Set) []string {
 	names := slices.Clone(set.MissingSupply)
 	for host := range set.MissingHosts {

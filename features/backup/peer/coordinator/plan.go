@@ -48,7 +48,7 @@ func (v *volume) leaveOut(outcome sitebackup.Outcome, reason string) {
 	v.VolumeResult = sitebackup.VolumeResult{Outcome: outcome, Reason: shorten(reason)}
 }
 
-const unsupportedReason = "only volumes of " + disks.Driver + " and " + cephapi.Driver + " can be captured: back it up by other means, and annotate the %s with " + sitebackup.ExcludeAnnotation + "=true"
+const unsupportedReason = "only volumes of " + disks.Driver + " and " + cephapi.Driver + " can be saved: move the data to one, or back it up by other means and annotate the %s with " + sitebackup.ExcludeAnnotation + "=true"
 
 func (in inventory) optsOut(object metav1.ObjectMeta) bool {
 	return slices.ContainsFunc([]metav1.ObjectMeta{object, in.namespaces[object.Namespace]}, func(m metav1.ObjectMeta) bool {

@@ -40,7 +40,7 @@ func (p policy) expired(sets []sitebackup.SetInfo, existing []*volume, restores 
 type grade int
 
 const (
-	// whole means that a set has everything that a backup can save.
+	// whole means that a set has everything that a backup can save. It is still partial if the site has an unsupported volume.
 	whole grade = iota
 	// lacksHosts is apart from lacksData, because one unreadable configuration file can make all sets of a site partial.
 	lacksHosts

@@ -85,6 +85,9 @@ func drawSets(t *rapid.T, jumps ...time.Duration) (sets []sitebackup.SetInfo) {
 func TestPolicy_DefaultHistoryOfAYear(t *testing.T) {
 	for name, fault := range map[string]func(*sitebackup.SetInfo){
 		"complete sets": func(*sitebackup.SetInfo) {},
+		"an unsupported volume": func(set *sitebackup.SetInfo) {
+			set.State, set.Volumes[0].Outcome = sitebackup.Partial, sitebackup.Unsupported
+		},
 		"a volume that always fails": func(set *sitebackup.SetInfo) {
 			set.State, set.Volumes[0].Outcome = sitebackup.Partial, sitebackup.Failed
 		},
