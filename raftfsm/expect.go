@@ -84,6 +84,12 @@ func (rc *recruiter) pending() []Member {
 // Replaced returns the IDs of the clusters whose place this one took, the last first.
 func (n *Node) Replaced() []uint64 { return n.fsm.replacedList() }
 
+// Agreed returns those of Replaced that agreed to be replaced, and therefore no longer run.
+func (n *Node) Agreed() []uint64 {
+	agreed, _ := n.fsm.replacedClusterRecords()
+	return slices.Clone(agreed)
+}
+
 // replacedList implements Node.Replaced.
 func (f *fsm) replacedList() []uint64 {
 	f.mu.RLock()

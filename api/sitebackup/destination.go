@@ -82,6 +82,15 @@ type Marker struct {
 	SealedPassword []byte `json:"sealedPassword"`
 	// RecoveryKey is the public half of the recovery key that is also a password of the site repository.
 	RecoveryKey string `json:"recoveryKey"`
+	// Peers has the IDs of that cluster's peers. A cluster that replaces it on one of them inherits the destination.
+	Peers []string `json:"peers,omitempty"`
+	// Predecessors has the clusters that the owner has replaced without their consent, the oldest first. They may still run,
+	// so the owner deletes none of their sets, and each of them may take the destination back.
+	Predecessors []string `json:"predecessors,omitempty"`
+	// Displaced has the clusters from which the destination was taken back, or taken over by an operator. They do not inherit it.
+	Displaced []string `json:"displaced,omitempty"`
+	// Handovers counts the changes of the owner.
+	Handovers int `json:"handovers,omitempty"`
 }
 
 // Secret is a password or key. Formatting it does not reveal it, but JSON encoding does.

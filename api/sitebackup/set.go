@@ -119,6 +119,8 @@ type SetInfo struct {
 	State SetState `json:"state"`
 	// Pinned keeps the set from being deleted.
 	Pinned bool `json:"pinned,omitempty"`
+	// Inherited keeps the set from being deleted, because the cluster that wrote it may still run.
+	Inherited bool `json:"inherited,omitempty"`
 	// Verified is the time of the oldest check, if all repositories have passed one since the set was finished.
 	Verified time.Time `json:"verified,omitzero"`
 	// Damage describes the damage by repository, or under the manifest's name if that is unreadable.
@@ -129,6 +131,10 @@ type SetInfo struct {
 func (s SetInfo) CheckDeletable() error {
 	if s.Pinned {
 		return fmt.Errorf("set %s is pinned: run `controld backup unpin %[1]s` first", s.ID)
+	}
+	if s.Inherited {
+		return fmt.Errorf("set %s belongs to the cluster from before a restore or recovery: if that cluster is gone for good, "+
+			"run `controld backup init --recovery-key FILE --take-over` first", s.ID)
 	}
 	return nil
 }

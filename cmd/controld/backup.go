@@ -50,8 +50,9 @@ func backupInitCommand() *cobra.Command {
 backups. The cluster does not store the key. Existing sets are kept. Run the
 command for each new disk, and after a change of the recovery key.
 
-Only one cluster may write to a destination. A restored or recovered cluster has
-a new ID, and needs --take-over. Its retention then also deletes earlier sets.`,
+Only one cluster may write to a destination. After a restore or recovery on the
+same peers, the new cluster continues by itself. On new hosts, it needs
+--take-over. That flag also lets it delete the sets that are listed as inherited.`,
 		Example: `  controld backup init --recovery-key recovery.key
   controld backup init --recovery-key recovery.key --take-over`,
 		Args: cobra.NoArgs,

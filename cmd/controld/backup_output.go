@@ -57,6 +57,8 @@ func formatBackupKind(s sitebackup.SetInfo) string {
 	switch {
 	case s.Pinned:
 		return "pinned"
+	case s.Inherited:
+		return "inherited"
 	case s.Format == 0:
 		return "-"
 	case s.Scheduled:

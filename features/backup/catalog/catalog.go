@@ -25,6 +25,8 @@ type Catalog struct {
 	Store sitebackup.ObjectStore
 	// Password opens the site repository. Without it, manifests are not authenticated and cannot be written.
 	Password sitebackup.Secret
+	// OwnClusters, unless it is nil, has the clusters whose sets may be deleted. The other sets are listed as inherited.
+	OwnClusters []string
 }
 
 // ErrCorrupt means that a file was read, but its contents are invalid.

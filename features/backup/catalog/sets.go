@@ -106,6 +106,9 @@ func (c Catalog) Sets(ctx context.Context) ([]sitebackup.SetInfo, error) {
 		damage := map[string]string{manifestObject(id): "the manifest is corrupt or was modified"}
 		sets = slices.Insert(sets, i, sitebackup.SetInfo{Set: sitebackup.Set{ID: id}, State: sitebackup.Damaged, Damage: damage})
 	}
+	for i, set := range sets {
+		sets[i].Inherited = c.OwnClusters != nil && !slices.Contains(c.OwnClusters, set.Cluster)
+	}
 	if err := c.markPinned(ctx, sets); err != nil {
 		return nil, err
 	}

@@ -48,10 +48,16 @@ func (m *Manager) tryInitialize(ctx context.Context, c *connection, request site
 	if marker.SealedPassword, err = keys.save(ctx, marker.ID, password); err != nil {
 		return err
 	}
-	if err := checkOwner(marker, m.cluster); err != nil && !request.TakeOver {
+	own := lineageOf(m.cluster)
+	if request.TakeOver {
+		marker = own.takeOver(marker)
+	} else {
+		marker = own.claim(marker)
+	}
+	if err := checkOwner(marker, m.cluster); err != nil {
 		return fmt.Errorf("%w; until then, this cluster can only list and restore the sets", err)
 	}
-	marker.Cluster = clusterID(m.cluster)
+	marker.Peers = own.peers
 	if err := catalog.WriteMarker(ctx, c.store, marker); err != nil {
 		return err
 	}

@@ -69,6 +69,6 @@ func checkOwner(marker sitebackup.Marker, c cluster) error {
 	if marker.Cluster == clusterID(c) {
 		return nil
 	}
-	return fmt.Errorf("the backup destination belongs to cluster %.16s, and this cluster is %s (a restore or recovery changes the ID): "+
+	return fmt.Errorf("the backup destination belongs to cluster %.16s, and this cluster is %s (a restore on new hosts does not take it over): "+
 		"if this cluster replaces the other, run `controld backup init --recovery-key FILE --take-over`", marker.Cluster, clusterID(c))
 }

@@ -23,12 +23,16 @@ const initTimeout = 10 * time.Minute
 type cluster interface {
 	ID() raftfsm.PeerID
 	ClusterID() uint64
+	Replaced() []uint64
+	Agreed() []uint64
 	Members() []raftfsm.Member
 	IsLeader() bool
 	ReadIndex(context.Context) error
 }
 
-func clusterID(c cluster) string { return fmt.Sprintf("%016x", c.ClusterID()) }
+func clusterID(c cluster) string { return formatClusterID(c.ClusterID()) }
+
+func formatClusterID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
 // SharedStorage controls the nodes' access to volumes that belong to no node.
 type SharedStorage interface {

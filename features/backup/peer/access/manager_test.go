@@ -26,14 +26,21 @@ import (
 	"github.com/tripod-cluster/tripod/internal/pki"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
 type fakeCluster struct {
 	cluster
-	id       uint64
-	follower bool
+	id               uint64
+	follower         bool
+	peer             raftfsm.PeerID
+	replaced, agreed []uint64
 }
+
+func (c *fakeCluster) Members() []raftfsm.Member { return []raftfsm.Member{{ID: c.peer}} }
+func (c *fakeCluster) Replaced() []uint64        { return c.replaced }
+func (c *fakeCluster) Agreed() []uint64          { return c.agreed }
 
 func (c *fakeCluster) ClusterID() uint64               { return c.id }
 func (c *fakeCluster) IsLeader() bool                  { return !c.follower }
@@ -166,8 +173,26 @@ func TestDestination_Lifecycle(t *testing.T) {
 		must(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key}))
 		wantSet(t, p, sitebackup.ReadWrite)
 	})
-	t.Run("a restored cluster must take over", func(t *testing.T) {
-		p.raft.id++
+	t.Run("a recovered cluster continues until the original returns", func(t *testing.T) {
+		original := *p.raft
+		*p.raft = fakeCluster{id: 100, replaced: []uint64{original.id}}
+		recovered := *p.raft
+		s, err := p.Open(ctx, sitebackup.ReadWrite)
+		must(t, err)
+		set, err := s.Find(ctx, "1")
+		must(t, err)
+		wantError(t, set.CheckDeletable(), "--take-over")
+		if got := p.state(t).Owner; got != clusterID(p.raft) {
+			t.Errorf("got the owner %s in the status, want %s", got, clusterID(p.raft))
+		}
+		*p.raft = original
+		wantSet(t, p, sitebackup.ReadWrite)
+		*p.raft = recovered
+		wantError(t, p.openError(t, sitebackup.ReadWrite), "--take-over")
+		*p.raft = original
+	})
+	t.Run("a cluster on new hosts must take over", func(t *testing.T) {
+		*p.raft = fakeCluster{id: p.raft.id + 1, peer: 9, replaced: []uint64{p.raft.id}}
 		wantError(t, session.DeleteSet(ctx, "1"), "--take-over")
 		wantError(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key}), "--take-over")
 		wantError(t, p.openError(t, sitebackup.ReadWrite), "--take-over")
@@ -184,6 +209,11 @@ func TestDestination_Lifecycle(t *testing.T) {
 		p.current().store = fullStore{p.current().store}
 		p.raft.id++
 		must(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key, TakeOver: true}))
+		wantSet(t, p, sitebackup.ReadWrite)
+	})
+	t.Run("a full destination is inherited", func(t *testing.T) {
+		must(t, EnsureReserve(ctx, p.current().store))
+		*p.raft = fakeCluster{id: p.raft.id + 1, replaced: []uint64{p.raft.id}, agreed: []uint64{p.raft.id}}
 		wantSet(t, p, sitebackup.ReadWrite)
 	})
 	t.Run("another cluster reads with both keys", func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
@@ -87,7 +88,8 @@ func (m *Manager) resealDestination(ctx context.Context) error {
 	return m.setKeyOutdated(ctx, s.Destination, s.RecoveryKeyOutdated)
 }
 
-// prepareWriting checks that this peer may change the destination, and seals the marker for the current keys.
+// prepareWriting checks that this peer may change the destination. It brings the marker's owner and peers up to date, and
+// seals it for the current keys.
 func (m *Manager) prepareWriting(ctx context.Context, c *connection) error {
 	m.markerMu.Lock()
 	defer m.markerMu.Unlock()
@@ -96,6 +98,9 @@ func (m *Manager) prepareWriting(ctx context.Context, c *connection) error {
 	}
 	marker, err := catalog.ReadMarker(ctx, c.store)
 	if err != nil {
+		return err
+	}
+	if marker, err = m.claim(ctx, c, marker); err != nil {
 		return err
 	}
 	ownerErr := checkOwner(marker, m.cluster)
@@ -115,14 +120,35 @@ func (m *Manager) prepareWriting(ctx context.Context, c *connection) error {
 		return err
 	}
 	sealed, err := keys.save(ctx, marker.ID, password)
-	if err != nil || bytes.Equal(sealed, marker.SealedPassword) {
+	peers := lineageOf(m.cluster).peers
+	if err != nil || bytes.Equal(sealed, marker.SealedPassword) && slices.Equal(peers, marker.Peers) {
 		return err
 	}
-	marker.SealedPassword = sealed
+	marker.SealedPassword, marker.Peers = sealed, peers
 	if err := catalog.WriteMarker(ctx, c.store, marker); !errors.Is(err, sitebackup.ErrFull) {
 		return err
 	}
 	return nil // A full destination must open, so that sets can be deleted.
+}
+
+// claim makes this cluster the owner if it has the right and the password, and returns the marker. The caller holds markerMu.
+func (m *Manager) claim(ctx context.Context, c *connection, marker sitebackup.Marker) (sitebackup.Marker, error) {
+	claimed := lineageOf(m.cluster).claim(marker)
+	if claimed.Cluster == marker.Cluster {
+		return marker, nil
+	}
+	keys, err := loadKeyring(m.peer)
+	if err != nil {
+		return marker, err
+	}
+	if _, err := keys.password(marker); err != nil {
+		return marker, nil // The caller refuses the other owner, and advises the command that also stores the password.
+	}
+	if err := WithReserve(ctx, c.store, func() error { return catalog.WriteMarker(ctx, c.store, claimed) }); err != nil {
+		return marker, fmt.Errorf("take the backup destination over from cluster %.16s: %w", marker.Cluster, err)
+	}
+	m.peer.Log.Info("took the backup destination over", "destination", c.name, "from", marker.Cluster)
+	return claimed, nil
 }
 
 func (m *Manager) setKeyOutdated(ctx context.Context, destination string, outdated bool) error {

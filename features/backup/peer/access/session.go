@@ -23,6 +23,8 @@ type Session struct {
 	Destination string
 	// RecoveryKeyOutdated is set if restic alone cannot open the destination with the current recovery key.
 	RecoveryKeyOutdated bool
+	// Handovers differs between two sessions if another cluster has owned the destination in between.
+	Handovers int
 
 	manager *Manager
 	gateway *gateway.Gateway
@@ -53,6 +55,7 @@ func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, erro
 		return nil, err
 	}
 	s := m.newSession(c, password, a)
+	s.Handovers, s.OwnClusters = marker.Handovers, lineageOf(m.cluster).ownClusters(marker)
 	hasKey, err := s.HasRecoveryKey(ctx)
 	if err != nil {
 		return nil, err

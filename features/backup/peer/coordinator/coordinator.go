@@ -27,6 +27,7 @@ type session struct {
 	executor
 	destination         string
 	recoveryKeyOutdated bool
+	handovers           int
 }
 
 // executor is the part of access.Session that runs restic, here or on a node.
@@ -217,6 +218,9 @@ func (c *coordinator) confirm(ctx context.Context, s session) error {
 	}
 	if current.Password != s.Password {
 		return errors.New("the backup destination was replaced during the run: start it again")
+	}
+	if current.handovers != s.handovers { // Its prune may have deleted what this run has uploaded.
+		return errors.New("another cluster has used the backup destination during the run: start it again")
 	}
 	return nil
 }

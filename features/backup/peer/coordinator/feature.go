@@ -27,7 +27,7 @@ func Feature(site Site, destination *access.Manager) feature.Feature {
 		if err != nil {
 			return session{}, err
 		}
-		return session{Catalog: s.Catalog, executor: s, destination: s.Destination, recoveryKeyOutdated: s.RecoveryKeyOutdated}, nil
+		return session{Catalog: s.Catalog, executor: s, destination: s.Destination, recoveryKeyOutdated: s.RecoveryKeyOutdated, handovers: s.Handovers}, nil
 	}
 	runs, log, current := newRuns(site.Peer), site.Log.With("component", "sitebackup"), settings(site.CurrentConfig)
 	c := &coordinator{

@@ -51,3 +51,21 @@ func TestDelete_DoesNotPruneARepositoryThatLostAKeptSnapshot(t *testing.T) {
 	wantText(t, f.delete(t.Context(), sitebackup.SetRequest{Set: "a"}), "snapshot b is missing")
 	f.wantContents("damaged site-1:1")
 }
+
+func TestRetention_KeepsInheritedSets(t *testing.T) {
+	f, ctx := newFixture(t), t.Context()
+	f.OwnClusters = []string{"new"}
+	for id, cluster := range map[string]string{"a": "old", "b": "old", "c": "new", "d": "new"} {
+		must(t, f.WriteSet(ctx, sitebackup.Set{ID: id, Cluster: cluster}))
+	}
+	s, err := f.open(ctx, sitebackup.ReadWrite)
+	must(t, err)
+	must(t, f.applyRetention(ctx, s, func(string) bool { return false }))
+	wantText(t, f.delete(ctx, sitebackup.SetRequest{Set: "a"}), "--take-over")
+	sets, err := f.Sets(ctx)
+	must(t, err)
+	wantEqual(t, "sets", strings.Join(setHistory(sets).ids(anySet), " "), "d b a")
+
+	s.handovers--
+	wantText(t, f.applyRetention(ctx, s, func(string) bool { return false }), "another cluster has used")
+}
