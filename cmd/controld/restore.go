@@ -80,8 +80,8 @@ func finishSnapshotRestore(c *cobra.Command, snapshot string, o enroll.RestoreOp
 	if !endRestoredUpgrade(ctx, c) {
 		result.Incomplete = true
 	}
-	if o.Config.HasBackupDestination() {
-		c.PrintErrln("warning: backups are stopped until you run `controld backup init --recovery-key FILE --take-over`")
+	if o.Config.HasBackupDestination() && o.RecoveryKey != "" { // On an existing peer, the backups continue by themselves.
+		c.PrintErrln("warning: on a new host, backups are stopped until you run `controld backup init --recovery-key FILE --take-over`")
 	}
 	return printClusterRestore(ctx, c, result, o.RecoveryKey != "")
 }
