@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// ErrorTrailer is the HTTP trailer with the error that ended a response of SnapshotRoute.
+// ErrorTrailer is the HTTP trailer with the error that ended a response of SnapshotRoute, FilesRoute or FileRoute.
 const ErrorTrailer = "Tripod-Error"
 
 // The routes with which `controld backup restore` reads a set through the local peer.
@@ -28,16 +29,37 @@ type SetQuery struct {
 	Set string `query:"set"`
 }
 
-// DumpSnapshot writes a set's cluster snapshot, which it gets from a peer with SnapshotRoute.
-func DumpSnapshot(ctx context.Context, peer hostapi.Target, set string, w io.Writer) error {
-	response, err := hostapi.Open(ctx, peer, SnapshotRoute, SetQuery{Set: set})
+// OpenStream calls a route whose response can end with ErrorTrailer. The stream then ends with that error instead of io.EOF.
+func OpenStream[Query any](ctx context.Context, peer hostapi.Target, route hostapi.Route[Query, hostapi.Raw], query Query) (io.ReadCloser, error) {
+	response, err := hostapi.Open(ctx, peer, route, query)
+	if err != nil {
+		return nil, err
+	}
+	return stream{response}, nil
+}
+
+type stream struct{ response *http.Response }
+
+func (s stream) Close() error { return s.response.Body.Close() }
+
+func (s stream) Read(p []byte) (int, error) {
+	n, err := s.response.Body.Read(p)
+	if err == nil {
+		return n, nil
+	}
+	if message := s.response.Trailer.Get(ErrorTrailer); message != "" {
+		return n, errors.New(message)
+	}
+	return n, err
+}
+
+// CopyStream writes the result of OpenStream to w.
+func CopyStream[Query any](ctx context.Context, peer hostapi.Target, route hostapi.Route[Query, hostapi.Raw], query Query, w io.Writer) error {
+	r, err := OpenStream(ctx, peer, route, query)
 	if err != nil {
 		return err
 	}
-	defer response.Body.Close()
-	_, err = io.Copy(w, response.Body)
-	if message := response.Trailer.Get(ErrorTrailer); message != "" {
-		return errors.New(message)
-	}
+	defer r.Close()
+	_, err = io.Copy(w, r)
 	return err
 }

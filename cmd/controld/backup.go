@@ -35,8 +35,8 @@ func backupCommand(f *flags) *cobra.Command {
   controld backup create
   controld backup list`,
 	}
-	c.AddCommand(backupInitCommand(), backupCreateCommand(), backupListCommand(f), backupVerifyCommand(), backupRestoreCommand(f), backupStatusCommand(), backupCancelCommand(),
-		backupPinCommand(), backupUnpinCommand(), backupDeleteCommand())
+	c.AddCommand(backupInitCommand(), backupCreateCommand(), backupListCommand(f), backupVerifyCommand(), backupRestoreCommand(f),
+		backupLsCommand(), backupGetCommand(), backupStatusCommand(), backupCancelCommand(), backupPinCommand(), backupUnpinCommand(), backupDeleteCommand())
 	return c
 }
 

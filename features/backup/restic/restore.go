@@ -49,14 +49,22 @@ func (r Repository) RestoreVolume(ctx context.Context, snapshot, target string) 
 // restoreFunc writes the files of a snapshot into target. args are further arguments of `restic restore`.
 type restoreFunc func(ctx context.Context, snapshot, target string, args ...string) error
 
-func (r Repository) restoreRoot(ctx context.Context, snapshot, target string, restoreFiles restoreFunc) error {
+func (r Repository) readRoot(ctx context.Context, snapshot string) (root rootMetadata, found bool, err error) {
 	info, err := query[struct{ Tags []string }](ctx, r, "cat", "snapshot", snapshot)
 	if err != nil {
-		return err
+		return root, false, err
 	}
-	root, found, err := parseRootMetadata(info.Tags)
+	root, found, err = parseRootMetadata(info.Tags)
 	if err != nil {
-		return fmt.Errorf("decode the root directory's metadata in snapshot %s: %w", snapshot, err)
+		return root, false, fmt.Errorf("decode the root directory's metadata in snapshot %s: %w", snapshot, err)
+	}
+	return root, found, nil
+}
+
+func (r Repository) restoreRoot(ctx context.Context, snapshot, target string, restoreFiles restoreFunc) error {
+	root, found, err := r.readRoot(ctx, snapshot)
+	if err != nil {
+		return err
 	}
 	if root.Empty {
 		err = os.MkdirAll(target, 0o700)

@@ -135,10 +135,8 @@ func packExtents(ctx context.Context, w io.Writer, file *os.File, size int64) er
 	return binary.Write(w, binary.BigEndian, extent{})
 }
 
-func unpackExtents(r io.Reader, file *os.File, size int64) error {
-	if err := file.Truncate(size); err != nil {
-		return err
-	}
+// readExtents reads the extents of one file. It skips the data that visit leaves.
+func readExtents(r io.Reader, visit func(e extent, data io.Reader) error) error {
 	for {
 		var e extent
 		if err := binary.Read(r, binary.BigEndian, &e); err != nil {
@@ -147,8 +145,49 @@ func unpackExtents(r io.Reader, file *os.File, size int64) error {
 		if e.Length == 0 {
 			return nil
 		}
-		if _, err := io.CopyN(io.NewOffsetWriter(file, e.Offset), r, e.Length); err != nil {
+		data := io.LimitReader(r, e.Length)
+		if err := visit(e, data); err != nil {
+			return err
+		}
+		if _, err := io.Copy(io.Discard, data); err != nil {
 			return err
 		}
 	}
+}
+
+func unpackExtents(r io.Reader, file *os.File, size int64) error {
+	if err := file.Truncate(size); err != nil {
+		return err
+	}
+	return readExtents(r, func(e extent, data io.Reader) error {
+		_, err := io.CopyN(io.NewOffsetWriter(file, e.Offset), data, e.Length)
+		return err
+	})
+}
+
+// expandExtents is like unpackExtents, but writes the holes as zeros.
+func expandExtents(r io.Reader, w io.Writer, size int64) error {
+	zeros, end := make([]byte, 1<<20), int64(0)
+	fillUpTo := func(offset int64) error {
+		for end < offset {
+			n, err := w.Write(zeros[:min(int64(len(zeros)), offset-end)])
+			if err != nil {
+				return err
+			}
+			end += int64(n)
+		}
+		return nil
+	}
+	err := readExtents(r, func(e extent, data io.Reader) error {
+		if err := fillUpTo(e.Offset); err != nil {
+			return err
+		}
+		end += e.Length
+		_, err := io.CopyN(w, data, e.Length)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return fillUpTo(size)
 }

@@ -1,4 +1,4 @@
-// Package restore fills new volumes from backup sets.
+// Package restore fills new volumes from backup sets, and serves single files of them.
 //
 // A command stores a record for each PVC, and then creates the PVC with the record's token. The provisioner creates a
 // volume and polls the Manager, which runs a job on the node that the provisioner names.
@@ -67,6 +67,8 @@ func (m *Manager) Feature() feature.Feature {
 			hostapi.Handle(sitebackup.CancelRestoresRoute, feature.OnLeader(m.peer, sitebackup.CancelRestoresRoute, time.Minute, hostapi.NoRequest(m.cancel))),
 			hostapi.Handle(sitebackup.FindSetRoute, m.findSet),
 			hostapi.HandleRaw(sitebackup.SnapshotRoute, m.serveSnapshot),
+			hostapi.HandleRaw(sitebackup.FilesRoute, m.serveFiles),
+			hostapi.HandleRaw(sitebackup.FileRoute, m.serveFile),
 		},
 		Operations: feature.Operations{operation.VolumeRestore: m.unfinished},
 		Warnings:   m.warnings,

@@ -45,6 +45,13 @@ func (fakeSets) dumpSnapshot(_ context.Context, _ string, w io.Writer) error {
 	return errors.Join(err, restic.ErrDamaged, errors.New("second line"))
 }
 
+func (s fakeSets) withFiles(ctx context.Context, query sitebackup.FileQuery, _ func(*restic.Files) error) error {
+	return s.withSet(ctx, query.Set, func(set sitebackup.SetInfo) error {
+		_, err := savedData(set, sitebackup.Claim{Namespace: query.Namespace, Name: query.PVC})
+		return err
+	})
+}
+
 func (s fakeSets) runJob(ctx context.Context, _ string, _ sitebackup.Job, _ func(sitebackup.Progress)) error {
 	select {
 	case err := <-s.results:
@@ -316,6 +323,17 @@ func TestServeSnapshot_ReportsALateError(t *testing.T) {
 	_, err = io.Copy(io.Discard, response.Body)
 	if got := response.Trailer.Get(sitebackup.ErrorTrailer); err != nil || !strings.Contains(got, "damaged") {
 		t.Errorf("got trailer %q and %v, want the damage in the trailer", got, err)
+	}
+}
+
+func TestServeFile_NamesAnUnknownPVC(t *testing.T) {
+	leads := func(time.Duration) (hostapi.Target, string) { return nil, "" }
+	server := httptest.NewServer(http.HandlerFunc((&Manager{sets: fakeSets{}, otherLeader: leads}).serveFile))
+	defer server.Close()
+	query := sitebackup.FileQuery{Set: "one", Namespace: "shop", PVC: "other"}
+	err := sitebackup.CopyStream(t.Context(), hostapi.Endpoint{Client: server.Client(), URL: server.URL}, sitebackup.FileRoute, query, io.Discard)
+	if want := "set one has no PVC shop/other"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
 	}
 }
 

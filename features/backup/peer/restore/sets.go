@@ -9,8 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/peer/access"
+	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -20,6 +22,8 @@ type setReader interface {
 	// withSet calls use while this peer cannot prune the set.
 	withSet(ctx context.Context, id string, use func(sitebackup.SetInfo) error) error
 	dumpSnapshot(ctx context.Context, id string, w io.Writer) error
+	// withFiles calls use while this peer cannot prune the volume.
+	withFiles(ctx context.Context, query sitebackup.FileQuery, use func(*restic.Files) error) error
 	runJob(ctx context.Context, node string, job sitebackup.Job, progress func(sitebackup.Progress)) error
 }
 
@@ -79,28 +83,29 @@ func (m *Manager) findSet(ctx context.Context, query sitebackup.SetQuery) (found
 	return found, err
 }
 
-// dumpSnapshot reads on the leader, because a prune there can delete the packs that another peer is reading.
-func (m *Manager) dumpSnapshot(ctx context.Context, id string, w io.Writer) error {
-	leader, _ := m.otherLeader(requestTimeout)
-	if leader == nil {
-		return m.sets.dumpSnapshot(ctx, id, w)
-	}
-	err := sitebackup.DumpSnapshot(ctx, leader, id, w)
-	if errors.Is(err, hostapi.ErrUnsupported) { // The leader runs 0.2.0.
-		return m.sets.dumpSnapshot(ctx, id, w)
-	}
-	return err
+func (m *Manager) serveSnapshot(w http.ResponseWriter, r *http.Request) {
+	serveStream(m, sitebackup.SnapshotRoute, w, r, func(query sitebackup.SetQuery) error {
+		return m.sets.dumpSnapshot(r.Context(), query.Set, w)
+	})
 }
 
-func (m *Manager) serveSnapshot(w http.ResponseWriter, r *http.Request) {
-	query, err := sitebackup.SnapshotRoute.Decode(r)
+// serveStream has the leader call write, because a prune there can delete the packs that another peer is reading.
+func serveStream[Query any](m *Manager, route hostapi.Route[Query, hostapi.Raw], w http.ResponseWriter, r *http.Request, write func(Query) error) {
+	query, err := route.Decode(r)
 	if err != nil {
-		sitebackup.SnapshotRoute.Errors.Write(w, err)
+		route.Errors.Write(w, err)
 		return
 	}
 	w.Header().Set("Trailer", sitebackup.ErrorTrailer)
 	w.WriteHeader(http.StatusOK)
-	if err := m.dumpSnapshot(r.Context(), query.Set, w); err != nil {
-		w.Header().Set(sitebackup.ErrorTrailer, fmt.Sprintf("%.1000s", err))
+	leader, _ := m.otherLeader(requestTimeout)
+	if leader != nil {
+		err = sitebackup.CopyStream(r.Context(), leader, route, query, w)
+	}
+	if leader == nil || errors.Is(err, hostapi.ErrUnsupported) { // A leader that runs 0.2.0 lacks the route.
+		err = write(query)
+	}
+	if err != nil {
+		w.Header().Set(sitebackup.ErrorTrailer, health.Printable(fmt.Sprintf("%.1000s", err)))
 	}
 }
