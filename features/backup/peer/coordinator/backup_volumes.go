@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	concurrentGroups = 4
 	// maxAttempts limits the jobs of a volume whose pods keep disturbing the capture.
 	maxAttempts = 4
 	// defaultAttemptDelay lets a pod finish starting.
@@ -27,43 +26,37 @@ const (
 )
 
 // saveVolumes gives each volume an outcome. A node's failure affects only its volumes, but the destination's is an error.
-// Each node works on one group at a time.
 func (b *backupRun) saveVolumes(ctx context.Context, volumes []*volume) error {
 	hasOutcome := func(v *volume) bool { return v.Outcome != "" }
 	pending := slices.DeleteFunc(slices.Clone(volumes), hasOutcome)
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	reportPending := b.progress.addPart(0)
-	running, busy, finished := 0, map[string]bool{}, make(chan group, concurrentGroups)
-	for (len(pending) > 0 || running > 0) && ctx.Err() == nil {
+	var running runningGroups
+	finished := make(chan *runningGroup, maxGroups)
+	for (len(pending) > 0 || len(running) > 0) && ctx.Err() == nil {
 		reportPending(sitebackup.Progress{TotalBytes: b.estimate(pending)})
 		var next group
-		if running < concurrentGroups {
+		if running.hasRoom() {
 			var err error
-			if next, err = b.nextGroup(ctx, pending, busy); err != nil {
+			if next, err = b.nextGroup(ctx, running.prioritize(pending), running); err != nil {
 				fail(err)
 				break
 			}
 		}
 		if len(next.volumes) == 0 {
-			ended := <-finished
-			running--
-			for _, node := range ended.nodes() {
-				delete(busy, node)
+			if ended := running.await(finished); ended != nil {
+				pending = append(pending, slices.DeleteFunc(ended.volumes, hasOutcome)...)
 			}
-			pending = append(pending, slices.DeleteFunc(ended.volumes, hasOutcome)...)
 			continue
 		}
 		pending = slices.DeleteFunc(pending, func(v *volume) bool { return slices.Contains(next.volumes, v) })
-		running++
-		for _, node := range next.nodes() {
-			busy[node] = true
-		}
+		started := running.add(next)
 		go func() {
 			if err := b.saveGroup(ctx, next); err != nil {
 				fail(err)
 			}
-			finished <- next
+			finished <- started
 		}()
 	}
 	for range running {
@@ -72,8 +65,8 @@ func (b *backupRun) saveVolumes(ctx context.Context, volumes []*volume) error {
 	return context.Cause(ctx)
 }
 
-// nextGroup returns the first group whose nodes are all free, or an empty one.
-func (b *backupRun) nextGroup(ctx context.Context, pending []*volume, busy map[string]bool) (group, error) {
+// nextGroup returns the first group that may start, or an empty one.
+func (b *backupRun) nextGroup(ctx context.Context, pending []*volume, running runningGroups) (group, error) {
 	now, err := b.source.nodesAndPods() // Pods may have moved during the earlier jobs.
 	if err != nil {
 		return group{}, err
@@ -85,18 +78,18 @@ func (b *backupRun) nextGroup(ctx context.Context, pending []*volume, busy map[s
 	}
 	waiting := map[*volume]bool{}
 	for _, v := range pending {
-		if busy[v.Node] || waiting[v] {
+		if running.isBusy(v.Node) || waiting[v] {
 			continue
 		}
 		g := now.groupOf(v, pending)
-		if slices.ContainsFunc(g.nodes(), func(node string) bool { return busy[node] }) {
+		if !running.admits(g) {
 			for _, member := range g.volumes {
 				waiting[member] = true
 			}
 			continue
 		}
 		if b.markDeletedClaims(ctx, g.volumes) { // The pods that name such a PVC do not belong to the group.
-			return b.nextGroup(ctx, pending, busy)
+			return b.nextGroup(ctx, pending, running)
 		}
 		for _, member := range g.volumes {
 			member.notes = now.hookNotes(member)
@@ -181,6 +174,8 @@ func (b *backupRun) newRequest(ctx context.Context, job *plannedJob) (_ *sitebac
 // runTogether runs the jobs of a group. If one fails before the last post hook has ended, the others fail with it.
 func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, g group) {
 	shared, tokens := b.barriers.join(g.nodes())
+	ctx, watchdog := watchProgress(ctx)
+	defer watchdog.stop()
 	var all sync.WaitGroup
 	for i, job := range jobs {
 		if len(jobs) > 1 {
@@ -188,7 +183,7 @@ func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, g group
 		}
 		report, finish := b.progress.addJob(job.String(), b.estimate(job.volumes))
 		all.Go(func() {
-			job.results, job.err = b.runJob(ctx, job.node, sitebackup.Job{Driver: job.driver, Backup: job.request}, report)
+			job.results, job.err = b.runJob(ctx, job.node, sitebackup.Job{Driver: job.driver, Backup: job.request}, watchdog.observing(report))
 			b.barriers.leave(tokens[i], job.err)
 			var bytes int64
 			for _, result := range job.results {
@@ -205,7 +200,7 @@ func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, g group
 	}
 	for i, job := range jobs {
 		switch {
-		case first < 0 || i == first || job.err == nil:
+		case first < 0 || i == first || job.err == nil || errors.Is(job.err, errStalled):
 		case shared.passed == 0: // No hook has run, so the rest can be saved without that job.
 			job.err = fmt.Errorf("the job of %s failed: %w", jobs[first], sitebackup.ErrDisturbed)
 		case errors.Is(shared.failure, restic.ErrDamaged): // That is about another repository.
@@ -235,6 +230,10 @@ func (b *backupRun) recordResults(ctx context.Context, job *startedJob, after in
 		}
 		if errors.Is(failure, sitebackup.ErrFull) {
 			return fmt.Errorf("back up volume %s: %w", v.Key(), failure)
+		}
+		// The slow job may hold the pool's free space, or may have slowed the copy down.
+		if failure != nil && !mayRepeat && v.isBesideSlow && !errors.Is(failure, errStalled) && !errors.Is(failure, restic.ErrDamaged) {
+			v.needsIdleNodes, mayRepeat = true, true
 		}
 		if v.attempts++; mayRepeat && v.attempts < maxAttempts {
 			b.log.Info("repeating the backup of a volume", "pvc", v.Key(), "reason", failure)

@@ -40,6 +40,8 @@ type volume struct {
 	// attempts counts the volume's jobs. notes goes into the reason if the volume is saved.
 	attempts int
 	notes    []string
+	// isBesideSlow is set while the volume's job shares a node with a slow one. After a failure there, it needsIdleNodes.
+	isBesideSlow, needsIdleNodes bool
 	// hookNodeErrors has the nodes that could not begin to run the hooks of the volume's pods, with the reasons.
 	hookNodeErrors map[string]error
 }
