@@ -99,6 +99,7 @@ func (s site) runSchedule(t *testing.T, d destination) {
 		return run != nil && run.Scheduled && run.Phase == sb.PhaseSucceeded && len(run.Problems) == 0 && !run.Started.Before(after)
 	}
 	backup := s.awaitStatus(t, "a scheduled backup succeeds", func(got sb.Status) bool { return succeededAfter(got.Backup, manual.Finished) }).Backup
+	s.operator.Await(t, "controld backup delete --yes "+manual.ID) // Scheduled sets do not displace it.
 	testbed.Await(t, "retention leaves one scheduled set and its data", func() error {
 		var stored int64
 		for _, size := range d.packs(t) {

@@ -24,6 +24,8 @@ const (
 	// The bandwidth limit makes a transfer of slowMiB last long enough to be interrupted.
 	manualSettings = "backupInterval: 0s\nbackupVerifyInterval: 0s\nbackupKeep: 100\nbackupMiBPerSecond: 2\n"
 	slowMiB        = 64
+	// noHistory leaves only backupKeep, so that no step depends on the date.
+	noHistory = "backupKeepDaily: 0\nbackupKeepWeekly: 0\nbackupKeepMonthly: 0\n"
 
 	diskPath      = "/mnt/backup"
 	directoryPath = diskPath + "/directory"
@@ -45,7 +47,7 @@ type destination interface {
 // useDestination configures and initializes a destination. Only one peer gets the settings and the credentials.
 func (s site) useDestination(t *testing.T, d destination, settings string) {
 	t.Helper()
-	s.shareFile(t, "settings", settings+d.start(t))
+	s.shareFile(t, "settings", settings+noHistory+d.start(t))
 	s.AwaitHealthy(t)
 	s.operator.Run(t, configureScript+"\nsystemctl reload controld")
 	// A failed step may have left a run behind.

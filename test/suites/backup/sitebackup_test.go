@@ -56,10 +56,13 @@ func TestBackup_RestoresVolumesAndSite(t *testing.T) {
 	}
 
 	stepWith(directory, "restic", s.readWithResticAlone)
+	stepWith(directory, "files", s.fetchFiles)
 	faultSteps("directory", directory)
 	stepWith(directory, "namespace", s.restoreNamespace)
 	stepWith(directory, "old-name", s.restoreUnderOldName)
 	stepWith(directory, "hooks", s.runHooks)
+	stepWith(directory, "slow-hook", s.passSlowHook)
+	stepWith(directory, "unsupported", s.reportUnsupportedVolume)
 	stepWith(directory, "deletion", s.deleteDuringBackup)
 	stepWith(directory, "opt-out", s.optOut)
 	stepWith(directory, "gateway", s.checkNodeAccess)
@@ -67,6 +70,8 @@ func TestBackup_RestoresVolumesAndSite(t *testing.T) {
 	stepWith(directory, "interrupted-restore", s.interruptRestore)
 	stepWith(directory, "power-cut", s.cutWorkerPower)
 	stepWith(directory, "schedule", s.runSchedule)
+	stepWith(directory, "retention", s.keepScheduledAndPinned)
+	stepWith(directory, "new-cluster", s.continueAfterRestores)
 	faultSteps("s3", s3)
 	faultSteps("sftp", sftp)
 	stepWith(sftp, "freeze", s.killNodedDuringFreeze)
