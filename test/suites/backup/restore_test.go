@@ -91,7 +91,7 @@ func (s site) restoreNamespace(t *testing.T, _ destination) {
 	expectOneInstant(t, set, "shop/files-shop-0", "shop/raw-shop-0")
 	s.deleteNamespace(t, "shop")
 	later := s.writeRandom(t, 1)
-	t.Log(s.operator.Run(t, "timeout 300 controld backup restore "+set.ID+" -n shop --wait --yes 2>&1"))
+	t.Log(s.operator.Run(t, "timeout 300 controld backup restore "+set.ID+" -n shop --skip-trash --wait --yes 2>&1", "filled from the backup"))
 	s.awaitPods(t, "shop")
 	if got := describe(); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)

@@ -77,6 +77,9 @@ func TestBackup_RestoresVolumesAndSite(t *testing.T) {
 	stepWith(sftp, "freeze", s.killNodedDuringFreeze)
 
 	saved := s.step(t, "site-backup", func(t *testing.T) { s.backUpDatabase(t, sftp) })
+	if saved {
+		s.step(t, "trash", s.restoreDatabaseFromTrash)
+	}
 	if !saved || t.Failed() && cmp.Or(os.Getenv("KEEP"), "0") != "0" {
 		t.Fatal("the steps after site-backup did not run, so the first cluster is left for the failed steps")
 	}
