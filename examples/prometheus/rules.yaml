@@ -636,6 +636,13 @@ groups:
     annotations:
       summary: "A peer cannot complete an address change."
       description: "Correct the cause that the message names. `controld readdress` shows the progress. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodRestoreHeldPods
+    expr: max by (code, node) (tripod_health_warnings{code="restore-held-pods"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Restored pods are older than their data."
+      description: "Apply the newer version again. If the older one can use the data, run the command that `controld why pod NAME` prints. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodRevokedKeyTrusted
     expr: max by (code, node) (tripod_health_warnings{code="revoked-key-trusted"}) > 0
     for: 15m
