@@ -53,7 +53,21 @@ func (s *simulatedStorage) isErased(handle string) bool {
 	return erased
 }
 
+func (s *simulatedStorage) Trash(string) disks.Trash { return simulatedCeph{s} }
+
+// simulatedCeph is also the trash of each node. It keeps nothing, because a backup cannot read a volume in the trash.
 type simulatedCeph struct{ storage *simulatedStorage }
+
+func (c simulatedCeph) MoveToTrash(_ context.Context, handle string, _ disks.Binding) error {
+	c.storage.erased.Store(handle, true)
+	return nil
+}
+
+func (simulatedCeph) Trashed(context.Context) ([]disks.TrashedVolume, error) { return nil, nil }
+func (simulatedCeph) Undelete(_ context.Context, handle string) error {
+	return disks.ErasedError(handle)
+}
+func (simulatedCeph) Erase(context.Context, string) error { return nil }
 
 func (simulatedCeph) Volumes(context.Context) ([]disks.VolumeInfo, error) { return nil, nil }
 
