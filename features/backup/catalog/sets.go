@@ -91,8 +91,10 @@ func (c Catalog) Sets(ctx context.Context) ([]sitebackup.SetInfo, error) {
 			}
 		case err != nil:
 			return nil, err
-		default:
-			sets = append(sets, describe(set, checks))
+		default: // A corrupt manifest is never inherited: no cluster can use it, and no space is freed until it is deleted.
+			info := describe(set, checks)
+			info.Inherited = c.OwnClusters != nil && !slices.Contains(c.OwnClusters, set.Cluster)
+			sets = append(sets, info)
 		}
 	}
 	slices.SortFunc(sets, func(a, b sitebackup.SetInfo) int {
@@ -105,9 +107,6 @@ func (c Catalog) Sets(ctx context.Context) ([]sitebackup.SetInfo, error) {
 		}
 		damage := map[string]string{manifestObject(id): "the manifest is corrupt or was modified"}
 		sets = slices.Insert(sets, i, sitebackup.SetInfo{Set: sitebackup.Set{ID: id}, State: sitebackup.Damaged, Damage: damage})
-	}
-	for i, set := range sets {
-		sets[i].Inherited = c.OwnClusters != nil && !slices.Contains(c.OwnClusters, set.Cluster)
 	}
 	if err := c.markPinned(ctx, sets); err != nil {
 		return nil, err

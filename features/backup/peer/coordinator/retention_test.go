@@ -69,3 +69,11 @@ func TestRetention_KeepsInheritedSets(t *testing.T) {
 	s.handovers--
 	wantText(t, f.applyRetention(ctx, s, func(string) bool { return false }), "another cluster has used")
 }
+
+func TestDelete_RemovesACorruptManifestAfterARecovery(t *testing.T) {
+	f := newFixture(t)
+	f.OwnClusters = []string{"new"}
+	f.put("sets/a.json", "corrupt")
+	must(t, f.delete(t.Context(), sitebackup.SetRequest{Set: "a"}))
+	f.wantContents("")
+}
