@@ -89,6 +89,9 @@ type Marker struct {
 	Predecessors []string `json:"predecessors,omitempty"`
 	// Displaced has the clusters from which the destination was taken back, or taken over by an operator. They do not inherit it.
 	Displaced []string `json:"displaced,omitempty"`
+	// TakenBack is set from when a predecessor takes the destination back until an operator takes it over. The displaced
+	// cluster may be the one in production, so the owner deletes none of its sets.
+	TakenBack bool `json:"takenBack,omitempty"`
 	// Handovers counts the changes of the owner.
 	Handovers int `json:"handovers,omitempty"`
 }

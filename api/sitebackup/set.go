@@ -133,7 +133,7 @@ func (s SetInfo) CheckDeletable() error {
 		return fmt.Errorf("set %s is pinned: run `controld backup unpin %[1]s` first", s.ID)
 	}
 	if s.Inherited {
-		return fmt.Errorf("set %s belongs to the cluster from before a restore or recovery: if that cluster is gone for good, "+
+		return fmt.Errorf("set %s was written by another cluster, which may still run: if that cluster is gone for good, "+
 			"run `controld backup init --recovery-key FILE --take-over` first", s.ID)
 	}
 	return nil

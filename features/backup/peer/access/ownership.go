@@ -10,7 +10,7 @@ import (
 //
 // A cluster cannot tell whether one that it has replaced without consent is lost, or only out of reach. It therefore
 // continues the backups without deleting that cluster's sets. If the other one still has a quorum, its next backup takes the
-// destination back for good.
+// destination back, and it keeps the sets of this one in turn.
 type lineage struct {
 	id    string
 	peers []string // sorted
@@ -40,7 +40,7 @@ func (l lineage) claim(m sitebackup.Marker) sitebackup.Marker {
 	}
 	if i := slices.Index(m.Predecessors, l.id); i >= 0 {
 		m.Displaced = slices.Concat(m.Displaced, m.Predecessors[i+1:], []string{m.Cluster})
-		m.Predecessors = m.Predecessors[:i]
+		m.Predecessors, m.TakenBack = m.Predecessors[:i], true
 		return l.becomeOwner(m)
 	}
 	owner := slices.Index(l.replaced, m.Cluster)
@@ -59,7 +59,7 @@ func (l lineage) claim(m sitebackup.Marker) sitebackup.Marker {
 // takeOver returns the marker after an operator has declared that this cluster replaces all others.
 func (l lineage) takeOver(m sitebackup.Marker) sitebackup.Marker {
 	m.Displaced = slices.DeleteFunc(slices.Concat(m.Displaced, m.Predecessors, []string{m.Cluster}), func(id string) bool { return id == l.id })
-	m.Predecessors = nil
+	m.Predecessors, m.TakenBack = nil, false
 	return l.becomeOwner(m)
 }
 
@@ -73,7 +73,7 @@ func (l lineage) becomeOwner(m sitebackup.Marker) sitebackup.Marker {
 
 // ownClusters is catalog.Catalog.OwnClusters.
 func (l lineage) ownClusters(m sitebackup.Marker) []string {
-	if len(m.Predecessors) == 0 {
+	if len(m.Predecessors) == 0 && !m.TakenBack {
 		return nil
 	}
 	own := []string{l.id}
@@ -81,7 +81,9 @@ func (l lineage) ownClusters(m sitebackup.Marker) []string {
 		if slices.Contains(m.Predecessors, id) {
 			break
 		}
-		own = append(own, id)
+		if !m.TakenBack || !slices.Contains(m.Displaced, id) {
+			own = append(own, id)
+		}
 	}
 	return own
 }

@@ -60,11 +60,12 @@ func TestProperty_BackupsContinueOnTheSamePeers(t *testing.T) {
 }
 
 // The original keeps running while copies are made of it and of each other, and all of them use the destination.
-func TestProperty_CopyCannotPruneTheOriginalsSets(t *testing.T) {
+func TestProperty_NoClusterPrunesTheSetsOfAnotherThatRuns(t *testing.T) {
 	property.Check(t, 500, func(t *rapid.T) {
 		ancestor := firstCluster
 		original := ancestor.successor("original", withConsent)
 		marker, running := original.claim(ancestor.becomeOwner(sitebackup.Marker{})), []lineage{original}
+		var writers []string
 		for step := range rapid.IntRange(1, 20).Draw(t, "steps") {
 			i := rapid.IntRange(0, len(running)-1).Draw(t, "cluster")
 			c, kind := running[i], rapid.SampledFrom([]restoreKind{"", "", withConsent, withoutConsent, onNewHost}).Draw(t, "restore")
@@ -76,8 +77,14 @@ func TestProperty_CopyCannotPruneTheOriginalsSets(t *testing.T) {
 			default:
 				marker = c.claim(marker)
 				if i == 0 && !c.mayDelete(marker, ancestor.id) {
-					t.Fatalf("got %+v, want the original to have the destination with all sets", marker)
+					t.Fatalf("got %+v, want the original to have the destination with its ancestor's sets", marker)
 				}
+				for _, other := range running {
+					if other.id != c.id && slices.Contains(writers, other.id) && c.mayDelete(marker, other.id) {
+						t.Fatalf("got %+v, want %+v to keep the sets of %s", marker, c, other.id)
+					}
+				}
+				writers = append(writers, marker.Cluster)
 				if i > 0 && (c.mayDelete(marker, original.id) || c.mayDelete(marker, ancestor.id)) {
 					t.Fatalf("got %+v, want the copy %+v to keep the original's sets", marker, c)
 				}
@@ -98,5 +105,21 @@ func TestClaim_DoesNotUndoATakeOver(t *testing.T) {
 		if got := c.other.claim(c.chosen.takeOver(inherited)); got.Cluster != c.chosen.id {
 			t.Errorf("got the owner %s, want %s", got.Cluster, c.chosen.id)
 		}
+	}
+}
+
+func TestClaim_KeepsTheDisplacedClustersSetsUntilATakeOver(t *testing.T) {
+	recovered := firstCluster.successor("recovered", withoutConsent)
+	restored := recovered.successor("restored", withConsent)
+	marker := firstCluster.claim(restored.claim(recovered.claim(firstCluster.becomeOwner(sitebackup.Marker{}))))
+	next := firstCluster.successor("next", withConsent)
+	for _, owner := range []lineage{firstCluster, next} {
+		marker = owner.claim(marker)
+		if !owner.mayDelete(marker, firstCluster.id) || owner.mayDelete(marker, recovered.id) || owner.mayDelete(marker, restored.id) {
+			t.Errorf("got %+v, want %s to delete only the sets of its own line", marker, owner.id)
+		}
+	}
+	if marker = next.takeOver(marker); !next.mayDelete(marker, recovered.id) || !next.mayDelete(marker, restored.id) {
+		t.Errorf("got %+v after a take-over, want no inherited sets", marker)
 	}
 }

@@ -20,11 +20,13 @@ func newPolicy(c peer.Config) policy {
 }
 
 // expired returns the sets that retention deletes. sets is ordered from the newest. Scheduled and manual sets are separate
-// series, so that neither displaces the other.
+// series, so that neither displaces the other. Inherited sets are in neither, because they may have another site's data.
 func (p policy) expired(sets []sitebackup.SetInfo, existing []*volume, restores map[string]sitebackup.Restore) (ids []string) {
 	var kept []string
 	for _, scheduled := range []bool{true, false} {
-		series := slices.DeleteFunc(slices.Clone(sets), func(set sitebackup.SetInfo) bool { return isUnreadable(set) || set.Scheduled != scheduled })
+		series := slices.DeleteFunc(slices.Clone(sets), func(set sitebackup.SetInfo) bool {
+			return isUnreadable(set) || set.Inherited || set.Scheduled != scheduled
+		})
 		kept = slices.Concat(kept, newestSets(series, p.newest), lastCopies(series, existing),
 			onePerPeriod(series, p.daily, dayOf), onePerPeriod(series, p.weekly, weekOf), onePerPeriod(series, p.monthly, monthOf))
 	}

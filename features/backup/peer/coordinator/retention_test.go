@@ -77,3 +77,8 @@ func TestDelete_RemovesACorruptManifestAfterARecovery(t *testing.T) {
 	must(t, f.delete(t.Context(), sitebackup.SetRequest{Set: "a"}))
 	f.wantContents("")
 }
+
+func TestExpired_InheritedSetsDisplaceNoOthers(t *testing.T) {
+	sets := []sitebackup.SetInfo{{Format: 1, ID: "c"}, {Format: 1, ID: "b", Inherited: true}, {Format: 1, ID: "a"}}
+	wantEqual(t, "expired sets", len(policy{newest: 2}.expired(sets, nil, nil)), 0)
+}
