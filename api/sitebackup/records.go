@@ -73,6 +73,8 @@ type State struct {
 	LastGood     time.Time `json:"lastGood,omitzero"`
 	LastVerified time.Time `json:"lastVerified,omitzero"`
 	DamagedSets  []string  `json:"damagedSets,omitempty"`
+	// InheritedSets counts the sets that stay until an operator takes the destination over.
+	InheritedSets int `json:"inheritedSets,omitempty"`
 	// The next scheduled runs are counted from these times. Each is zero while its schedule is off.
 	BackupScheduleFrom time.Time `json:"backupScheduleFrom,omitzero"`
 	VerifyScheduleFrom time.Time `json:"verifyScheduleFrom,omitzero"`

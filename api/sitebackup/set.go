@@ -127,14 +127,16 @@ type SetInfo struct {
 	Damage map[string]string `json:"damage,omitempty"`
 }
 
+// TakeOverAdvice is the step after which inherited sets expire and can be deleted.
+const TakeOverAdvice = "if the cluster that wrote the inherited sets is gone for good, run `controld backup init --recovery-key FILE --take-over`"
+
 // CheckDeletable returns an error if the set is protected from retention and from `controld backup delete`.
 func (s SetInfo) CheckDeletable() error {
 	if s.Pinned {
 		return fmt.Errorf("set %s is pinned: run `controld backup unpin %[1]s` first", s.ID)
 	}
 	if s.Inherited {
-		return fmt.Errorf("set %s was written by another cluster, which may still run: if that cluster is gone for good, "+
-			"run `controld backup init --recovery-key FILE --take-over` first", s.ID)
+		return fmt.Errorf("set %s was written by another cluster, and is kept as inherited: %s", s.ID, TakeOverAdvice)
 	}
 	return nil
 }

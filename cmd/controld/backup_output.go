@@ -138,6 +138,9 @@ func printBackupStatus(w io.Writer, s sitebackup.Status) error {
 	if len(s.DamagedSets) > 0 {
 		printBackupRow(t, "damaged sets", strings.Join(s.DamagedSets, ", "))
 	}
+	if s.InheritedSets > 0 {
+		printBackupRow(t, "inherited sets", fmt.Sprintf("%d, kept without a time limit: %s", s.InheritedSets, sitebackup.TakeOverAdvice))
+	}
 	if s.RecoveryKeyOutdated {
 		printBackupRow(t, "recovery key", "outdated: run `controld backup init --recovery-key FILE` with the current key")
 	}

@@ -51,3 +51,15 @@ func TestBackupDelete_DryRunShowsTheRefusal(t *testing.T) {
 		t.Errorf("got %+v, want the error %q", got, want)
 	}
 }
+
+func TestPrintBackupStatus_NamesTheTakeOverOnlyForInheritedSets(t *testing.T) {
+	for _, inherited := range []int{0, 3} {
+		var out strings.Builder
+		if err := printBackupStatus(&out, sitebackup.Status{InheritedSets: inherited}); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := strings.Contains(out.String(), "--take-over"), inherited > 0; got != want {
+			t.Errorf("%d inherited sets: got %q, want advice=%t", inherited, out.String(), want)
+		}
+	}
+}

@@ -42,7 +42,7 @@ type SharedStorage interface {
 
 // Manager opens the destination that the current configuration names.
 type Manager struct {
-	// Pruning is held for reading by restores, and for writing while sets and their data are deleted.
+	// Pruning is held for reading by restores, `ls`, `get` and pins, and for writing while sets and their data are deleted.
 	Pruning sync.RWMutex
 	// Ceph must be set before a job for volumes on Ceph runs.
 	Ceph SharedStorage

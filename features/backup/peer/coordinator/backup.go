@@ -33,6 +33,8 @@ type backupRun struct {
 	// lastSet is the newest set before this one.
 	lastSet sitebackup.Set
 	isRetry bool
+	// hasInherited is set if the destination has sets that neither retention nor a deletion can remove.
+	hasInherited bool
 	// atStart has the volumes from before the run began.
 	atStart []*volume
 	// cephFailure is the error of a job that could not reach Ceph.
@@ -60,7 +62,7 @@ func (c *coordinator) create(ctx context.Context, scheduled bool) (sitebackup.Ru
 		if err != nil {
 			return "", nil, err
 		}
-		b.isRetry = !state.BackupRetry.IsZero()
+		b.isRetry, b.hasInherited = !state.BackupRetry.IsZero(), countInherited(sets) > 0
 		b.atStart, err = c.holds.holdVolumes(ctx, c.source)
 		return newSetID(time.Now(), sets, state.Backup), b.run, err
 	})
@@ -127,6 +129,9 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 	}
 	if full {
 		err = fmt.Errorf("%w: add space, or remove sets with `controld backup delete` and lower backupKeep, backupKeepDaily, backupKeepWeekly or backupKeepMonthly", err)
+		if b.hasInherited {
+			err = fmt.Errorf("%w; inherited sets cannot be removed: %s", err, sitebackup.TakeOverAdvice)
+		}
 	}
 	return problems, err
 }

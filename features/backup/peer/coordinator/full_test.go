@@ -42,3 +42,17 @@ func TestVerify_RecordsDamageAtAFullDestination(t *testing.T) {
 	f.await(f.verify(t.Context(), "a", false))
 	f.wantContents("damaged site-1:0")
 }
+
+func TestInheritedSets_CauseAWarningOnlyAtAFullDestination(t *testing.T) {
+	f, ctx := newFixtureWithoutRestic(t), t.Context()
+	f.OwnClusters = []string{f.runs.cluster()}
+	must(t, f.WriteSet(ctx, sitebackup.Set{ID: "a", Cluster: "old"}))
+	f.summary.refresh(ctx)
+	wantEqual(t, "inherited sets", f.await(sitebackup.Run{}, nil).InheritedSets, 1)
+	wantEqual(t, "warnings", len(f.reporter().warnings()), 0)
+
+	f.Store = fullStore{f.Store}
+	f.await(f.create(ctx, false))
+	wantText(t, f.reporter().warnings(), "is full")
+	wantText(t, f.reporter().warnings(), "--take-over")
+}

@@ -19,6 +19,15 @@ import (
 
 func isUnreadable(set sitebackup.SetInfo) bool { return set.Format == 0 }
 
+func countInherited(sets []sitebackup.SetInfo) (n int) {
+	for _, set := range sets {
+		if set.Inherited {
+			n++
+		}
+	}
+	return n
+}
+
 func isGood(set sitebackup.SetInfo, v sitebackup.Volume) bool {
 	return v.Outcome == sitebackup.Saved && set.Damage[v.Data.Repository] == ""
 }

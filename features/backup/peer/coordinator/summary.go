@@ -111,7 +111,7 @@ func (m *summary) readDestination(ctx context.Context) error {
 	}
 	return errors.Join(m.writeVolumes(ctx, s.destination, volumeHistory(sets)), m.runs.updateAt(ctx, s.destination, func(state *sitebackup.State) {
 		state.RecoveryKeyOutdated = s.recoveryKeyOutdated
-		state.LastGoodSet, state.LastGood, state.DamagedSets = "", time.Time{}, nil
+		state.LastGoodSet, state.LastGood, state.DamagedSets, state.InheritedSets = "", time.Time{}, nil, countInherited(sets)
 		for _, set := range sets {
 			if set.State == sitebackup.Complete && state.LastGoodSet == "" {
 				state.LastGoodSet, state.LastGood = set.ID, set.Started
