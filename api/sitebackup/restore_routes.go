@@ -5,12 +5,16 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // ErrorTrailer is the HTTP trailer with the error that ended a response of SnapshotRoute, FilesRoute or FileRoute.
 const ErrorTrailer = "Tripod-Error"
+
+// StreamStallTimeout is how long a client of those routes may stop reading before its stream is cut off.
+const StreamStallTimeout = 2 * time.Minute
 
 // The routes with which `controld backup restore` reads a set through the local peer.
 var (

@@ -133,7 +133,7 @@ func backupGetCommand() *cobra.Command {
 				return errors.New("PATH is the root of the volume: name a file that `controld backup ls` shows")
 			}
 			if target == "-" {
-				return sitebackup.CopyStream(c.Context(), admin, sitebackup.FileRoute, query, c.OutOrStdout())
+				return explainCutOff(sitebackup.CopyStream(c.Context(), admin, sitebackup.FileRoute, query, c.OutOrStdout()))
 			}
 			return saveBackupFile(c, query, cmp.Or(target, "."), overwrite)
 		},
@@ -142,6 +142,15 @@ func backupGetCommand() *cobra.Command {
 	cli.AddOutputFileFlag(c, &target, "file or directory to write to, or - for standard output (default: the current directory)")
 	c.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing file")
 	return c
+}
+
+// explainCutOff adds the likely cause, which a peer cannot send to a client that has stopped reading.
+func explainCutOff(err error) error {
+	if !errors.Is(err, io.ErrUnexpectedEOF) {
+		return err
+	}
+	return fmt.Errorf("the output is incomplete (%w): controld has stopped, or the output was not read for %.0f minutes: write it to a file with -o FILE",
+		err, sitebackup.StreamStallTimeout.Minutes())
 }
 
 // saveBackupFile takes the name of the copy only from the command line, never from the volume.

@@ -250,7 +250,7 @@ func TestDelete_KeepsDataThatMayBeNeeded(t *testing.T) {
 	f.put("sets/b.json", "{")
 	f.put("repositories/pvc-data-1/snapshots/1", "snapshot")
 	f.pruning.RLock()
-	wantText(t, f.delete(ctx, request), "a restore is under way")
+	wantText(t, f.delete(ctx, request), "a restore or `controld backup get` is reading")
 	f.pruning.RUnlock()
 	must(t, f.runs.Records.Write(ctx, map[string]any{sitebackup.RestoresPrefix + "shop/new": sitebackup.Restore{Set: "a"}}))
 	wantText(t, f.delete(ctx, request), "has yet to be restored")

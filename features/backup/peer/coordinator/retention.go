@@ -60,7 +60,7 @@ func (c *coordinator) restores(ctx context.Context) (map[string]sitebackup.Resto
 
 func (c *coordinator) applyRetention(ctx context.Context, s session, hasLeftovers func(repository string) bool) error {
 	if !c.pruning.TryLock() {
-		c.log.Info("retention is left to the next backup, because a restore is reading the destination")
+		c.log.Info("retention is left to the next backup, because a restore or `controld backup get` is reading the destination")
 		return nil
 	}
 	defer c.pruning.Unlock()
@@ -109,7 +109,7 @@ func (c *coordinator) delete(ctx context.Context, request sitebackup.SetRequest)
 
 func (c *coordinator) deleteSet(ctx context.Context, s session, id string) error {
 	if !c.pruning.TryLock() {
-		return errors.New("a restore is under way: try again when it has finished (see `controld backup status`)")
+		return errors.New("a restore or `controld backup get` is reading the destination: try again when it has finished (`controld backup status` shows the restores)")
 	}
 	defer c.pruning.Unlock()
 	sets, err := s.Sets(ctx)

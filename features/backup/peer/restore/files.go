@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 
@@ -42,8 +43,8 @@ func savedData(set sitebackup.SetInfo, claim sitebackup.Claim) (sitebackup.Data,
 }
 
 func (m *Manager) serveFiles(w http.ResponseWriter, r *http.Request) {
-	lines := json.NewEncoder(w)
-	serveStream(m, sitebackup.FilesRoute, w, r, func(query sitebackup.FileQuery) error {
+	serveStream(m, sitebackup.FilesRoute, w, r, func(query sitebackup.FileQuery, out io.Writer) error {
+		lines := json.NewEncoder(out)
 		return m.sets.withFiles(r.Context(), query, func(files *restic.Files) error {
 			return files.List(r.Context(), query.Path, func(file sitebackup.File) error { return lines.Encode(file) })
 		})
@@ -51,7 +52,7 @@ func (m *Manager) serveFiles(w http.ResponseWriter, r *http.Request) {
 }
 
 func (m *Manager) serveFile(w http.ResponseWriter, r *http.Request) {
-	serveStream(m, sitebackup.FileRoute, w, r, func(query sitebackup.FileQuery) error {
-		return m.sets.withFiles(r.Context(), query, func(files *restic.Files) error { return files.Dump(r.Context(), query.Path, w) })
+	serveStream(m, sitebackup.FileRoute, w, r, func(query sitebackup.FileQuery, out io.Writer) error {
+		return m.sets.withFiles(r.Context(), query, func(files *restic.Files) error { return files.Dump(r.Context(), query.Path, out) })
 	})
 }

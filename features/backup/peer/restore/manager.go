@@ -41,6 +41,8 @@ type Manager struct {
 	log     *slog.Logger
 	// otherLeader is feature.Peer.OtherLeader.
 	otherLeader func(time.Duration) (hostapi.Target, string)
+	// stallTimeout, if it is set, replaces sitebackup.StreamStallTimeout.
+	stallTimeout time.Duration
 
 	// commands serializes the requests and the cleanup.
 	commands sync.Mutex

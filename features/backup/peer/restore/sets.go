@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,13 +85,13 @@ func (m *Manager) findSet(ctx context.Context, query sitebackup.SetQuery) (found
 }
 
 func (m *Manager) serveSnapshot(w http.ResponseWriter, r *http.Request) {
-	serveStream(m, sitebackup.SnapshotRoute, w, r, func(query sitebackup.SetQuery) error {
-		return m.sets.dumpSnapshot(r.Context(), query.Set, w)
+	serveStream(m, sitebackup.SnapshotRoute, w, r, func(query sitebackup.SetQuery, out io.Writer) error {
+		return m.sets.dumpSnapshot(r.Context(), query.Set, out)
 	})
 }
 
 // serveStream has the leader call write, because a prune there can delete the packs that another peer is reading.
-func serveStream[Query any](m *Manager, route hostapi.Route[Query, hostapi.Raw], w http.ResponseWriter, r *http.Request, write func(Query) error) {
+func serveStream[Query any](m *Manager, route hostapi.Route[Query, hostapi.Raw], w http.ResponseWriter, r *http.Request, write func(Query, io.Writer) error) {
 	query, err := route.Decode(r)
 	if err != nil {
 		route.Errors.Write(w, err)
@@ -98,14 +99,34 @@ func serveStream[Query any](m *Manager, route hostapi.Route[Query, hostapi.Raw],
 	}
 	w.Header().Set("Trailer", sitebackup.ErrorTrailer)
 	w.WriteHeader(http.StatusOK)
+	out := deadlineWriter{response: w, timeout: cmp.Or(m.stallTimeout, sitebackup.StreamStallTimeout)}
 	leader, _ := m.otherLeader(requestTimeout)
 	if leader != nil {
-		err = sitebackup.CopyStream(r.Context(), leader, route, query, w)
+		err = sitebackup.CopyStream(r.Context(), leader, route, query, out)
 	}
 	if leader == nil || errors.Is(err, hostapi.ErrUnsupported) { // A leader that runs 0.2.0 lacks the route.
-		err = write(query)
+		err = write(query, out)
 	}
 	if err != nil {
 		w.Header().Set(sitebackup.ErrorTrailer, health.Printable(fmt.Sprintf("%.1000s", err)))
 	}
+}
+
+// deadlineWriter fails if the client stops reading, because a stream keeps old sets from being removed.
+type deadlineWriter struct {
+	response http.ResponseWriter
+	timeout  time.Duration
+}
+
+func (w deadlineWriter) Write(p []byte) (int, error) {
+	controller := http.NewResponseController(w.response)
+	if err := controller.SetWriteDeadline(time.Now().Add(w.timeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return 0, err
+	}
+	n, err := w.response.Write(p)
+	if err != nil {
+		return n, err
+	}
+	_ = controller.SetWriteDeadline(time.Time{}) // With HTTP/2, it would also end a stream that waits for the destination.
+	return n, nil
 }
