@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 const (
@@ -56,6 +57,7 @@ type coordinator struct {
 	version  string
 	log      *slog.Logger
 	runs     Runs
+	members  func() []raftfsm.Member
 	source   source
 	summary  *summary
 	open     func(context.Context, sitebackup.Access) (session, error)

@@ -32,7 +32,7 @@ func Feature(site Site, destination *access.Manager) feature.Feature {
 	runs, log, current := newRuns(site.Peer), site.Log.With("component", "sitebackup"), settings(site.CurrentConfig)
 	c := &coordinator{
 		settings: current, stateDir: site.Config.StateDir, version: site.Version, log: log, runs: runs, source: site, open: open,
-		pruning: &destination.Pruning, holds: site.Holds, attemptDelay: defaultAttemptDelay,
+		members: site.Raft.Members, pruning: &destination.Pruning, holds: site.Holds, attemptDelay: defaultAttemptDelay,
 		summary: &summary{settings: current, runs: runs, source: site, open: open, log: log},
 	}
 	r := reporter{runs: runs, settings: current}

@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/gateway"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -94,6 +95,7 @@ func newFixture(t *testing.T) *fixture {
 	f.coordinator = &coordinator{
 		settings: current, stateDir: f.config.StateDir, log: log, runs: runs, source: f, open: open, pruning: &sync.RWMutex{},
 		summary: &summary{settings: current, runs: runs, source: f, open: open, log: log}, holds: &Holds{runs: runs},
+		members: func() []raftfsm.Member { return nil },
 	}
 	f.resign = f.tasks.open(t.Context())
 	t.Cleanup(f.resign)

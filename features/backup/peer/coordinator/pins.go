@@ -3,14 +3,22 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/peer/access"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/release"
 )
 
 func (c *coordinator) pin(ctx context.Context, request sitebackup.SetRequest) (sitebackup.PinResult, error) {
+	for _, member := range c.members() {
+		if member.Version != c.version && release.IsFloor(member.Version) {
+			return sitebackup.PinResult{}, fmt.Errorf("peer %s runs %s, which ignores pins when it leads: "+
+				"finish the upgrade with `controld upgrade`, and raise backupKeep on every peer to keep the set until then", member.Name, release.Floor)
+		}
+	}
 	return c.setPinned(ctx, request.Set, true)
 }
 
@@ -38,7 +46,11 @@ func (c *coordinator) setPinned(ctx context.Context, id string, pinned bool) (si
 	c.pinning.Lock()
 	defer c.pinning.Unlock()
 	err = access.WithReserve(ctx, s.Store, func() error { return s.SetPinned(ctx, set.ID, pinned) })
-	return sitebackup.PinResult{Set: set.ID, Pinned: pinned}, err
+	if err != nil {
+		return sitebackup.PinResult{}, err
+	}
+	c.summary.refresh(ctx) // The rollback check reads the pins from there.
+	return sitebackup.PinResult{Set: set.ID, Pinned: pinned}, nil
 }
 
 // removePartial must not delete the upload of a pin.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 func TestPin_KeepsASetUntilItIsUnpinned(t *testing.T) {
@@ -59,4 +60,25 @@ func TestPin_WorksDuringABackupButNotDuringADeletion(t *testing.T) {
 	cancel()
 	_, err = f.pin(ended, request)
 	wantText(t, err, "old sets are being removed")
+}
+
+func TestPin_RefusedWhileAPeerIgnoresPins(t *testing.T) {
+	f, request := newFixture(t), sitebackup.SetRequest{Set: "a"}
+	must(t, f.WriteSet(t.Context(), sitebackup.Set{ID: "a"}))
+	f.version = "v1.37.3+tripod.0.2.0.git20270108000000"
+	for version, wantRefusal := range map[string]bool{
+		"v1.37.3+tripod.0.2.0": true, "v1.37.3+tripod.0.2.0.git20270104222146": true, f.version: false, "v1.37.3+tripod.0.3.0": false,
+	} {
+		f.members = func() []raftfsm.Member {
+			return []raftfsm.Member{{Name: "a", Version: f.version}, {Name: "b", Version: version}}
+		}
+		_, err := f.pin(t.Context(), request)
+		if wantRefusal {
+			wantText(t, err, "peer b runs 0.2.0")
+		} else {
+			must(t, err)
+		}
+		_, err = f.unpin(t.Context(), request)
+		must(t, err)
+	}
 }
