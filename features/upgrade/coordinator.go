@@ -179,7 +179,7 @@ func (k *Coordinator) tryUpdatePlan(ctx context.Context, decide func(p Plan, mor
 	if err := p.refuseBelowFloor(); err != nil {
 		return p, err
 	}
-	if err := k.refuseLosingSettings(p); err != nil {
+	if err := k.refuseUnsafeRollback(ctx, p); err != nil {
 		return p, err
 	}
 	minor, err := k.refuseRollbackSkew(p)
@@ -398,7 +398,7 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 		return false, s.Failure
 	}
 	next, waits := Next(p, s)
-	next = k.stopIfSettingsChanged(p, next)
+	next = k.stopIfSettingsChanged(ctx, p, next)
 	if p.Stage == Drain && next.ID == p.ID {
 		next = next.withNotes(s.Warnings)
 	}

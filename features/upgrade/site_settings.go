@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,6 +21,23 @@ type SiteSettings interface {
 	Site() (siteconfig.Site, error)
 	// NotInFiles returns siteconfig.Report.NotInFile by peer name.
 	NotInFiles() (map[string][]string, error)
+	// PeerFiles returns the peers' controld.yaml as it is on their disks, by peer name. It leaves out what it cannot read.
+	PeerFiles(context.Context) map[string]PeerFile
+}
+
+// PeerFile is what a rollback needs to know about a controld.yaml.
+type PeerFile struct {
+	// Keys has the top-level keys as they are written, including those without a value.
+	Keys []string
+	// BackupKeep is the value with which 0.2.0 would run.
+	BackupKeep int
+}
+
+// keysAfterFloor has the keys of controld.yaml that 0.2.0 lacks. It does not start with a file that has one of them.
+var keysAfterFloor = []string{"backupKeepDaily", "backupKeepWeekly", "backupKeepMonthly"}
+
+func isKeyAfterFloor(key string) bool {
+	return slices.ContainsFunc(keysAfterFloor, func(later string) bool { return strings.EqualFold(later, key) })
 }
 
 // lastReleaseWithoutSiteSettings is the package version of the last published commit of 0.2.0.
@@ -107,8 +125,9 @@ func describeStop(disagreements []siteconfig.Disagreement) string {
 		"Each peer still uses its own file.\n  To continue, " + makeFilesEqual + "."
 }
 
-// refuseLosingSettings returns an error if the rest of a rollback would drop settings that only the store has.
-func (k *Coordinator) refuseLosingSettings(p Plan) error {
+// refuseUnsafeRollback returns an error if the rest of a rollback would drop settings that only the store has, or leave a
+// peer with a file that 0.2.0 rejects. A peer that does not answer is checked again when its turn comes.
+func (k *Coordinator) refuseUnsafeRollback(ctx context.Context, p Plan) error {
 	if p.Then == "back" {
 		p = p.rollbackPlan()
 	}
@@ -126,10 +145,42 @@ func (k *Coordinator) refuseLosingSettings(p Plan) error {
 	if err != nil {
 		return fmt.Errorf("cannot check which settings a rollback would lose: %w", err)
 	}
-	if len(losses) > 0 {
-		return fmt.Errorf("cannot roll back: 0.2.0 reads only each host's own file, and would lose settings:\n  %s", strings.Join(losses, "\n  "))
+	files := k.filesOf(ctx, remaining)
+	return errors.Join(
+		rollbackRefusal("reads only each host's own file, and would lose settings", losses),
+		rollbackRefusal("would not start with keys that it does not know", describeUnknownKeys(files)),
+	)
+}
+
+// rollbackRefusal returns nil if there are no lines.
+func rollbackRefusal(reason string, lines []string) error {
+	if len(lines) == 0 {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("cannot roll back: 0.2.0 %s:\n  %s", reason, strings.Join(lines, "\n  "))
+}
+
+// filesOf returns the files of the peers among hosts.
+func (k *Coordinator) filesOf(ctx context.Context, hosts []Host) map[string]PeerFile {
+	all, files := k.Settings.PeerFiles(ctx), map[string]PeerFile{}
+	for _, h := range hosts {
+		if file, wasRead := all[h.Name]; wasRead && h.Role == Peer {
+			files[h.Name] = file
+		}
+	}
+	return files
+}
+
+func describeUnknownKeys(files map[string]PeerFile) (lines []string) {
+	for name, file := range files {
+		if keys := slices.DeleteFunc(slices.Clone(file.Keys), func(key string) bool { return !isKeyAfterFloor(key) }); len(keys) > 0 {
+			lines = append(lines, fmt.Sprintf("controld.yaml on %s has %s", name, strings.Join(keys, ", ")))
+		}
+	}
+	if slices.Sort(lines); len(lines) > 0 {
+		lines = append(lines, "Remove those lines. The store keeps their values for the next upgrade.")
+	}
+	return lines
 }
 
 // describeLosses lists what the hosts would lose with 0.2.0, followed by the steps that prevent it.
@@ -143,7 +194,7 @@ func (k *Coordinator) describeLosses(hosts []Host) (lines []string, _ error) {
 		return nil, err
 	}
 	for _, h := range hosts {
-		if keys := notInFiles[h.Name]; h.Role == Peer && len(keys) > 0 {
+		if keys := slices.DeleteFunc(slices.Clone(notInFiles[h.Name]), isKeyAfterFloor); h.Role == Peer && len(keys) > 0 {
 			lines = append(lines, fmt.Sprintf("controld.yaml on %s lacks the site's value of %s", h.Name, strings.Join(keys, ", ")))
 		}
 	}
@@ -160,12 +211,12 @@ func (k *Coordinator) describeLosses(hosts []Host) (lines []string, _ error) {
 
 // stopIfSettingsChanged repeats that check when the step from previous to next gives a host its task, because settings
 // can change while the earlier hosts are rolled back.
-func (k *Coordinator) stopIfSettingsChanged(previous, next Plan) Plan {
+func (k *Coordinator) stopIfSettingsChanged(ctx context.Context, previous, next Plan) Plan {
 	issuesTask := next.Stage == Install && !next.Held && (previous.Held || previous.taskID() != next.taskID())
 	if !next.Back || !issuesTask {
 		return next
 	}
-	if err := k.refuseLosingSettings(next); err != nil {
+	if err := k.refuseUnsafeRollback(ctx, next); err != nil {
 		next.Held, next.Stopped = true, []string{err.Error()}
 	}
 	return next

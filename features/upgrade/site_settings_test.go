@@ -17,11 +17,13 @@ type fakeSiteSettings struct {
 	inFiles    []siteconfig.Disagreement
 	site       siteconfig.Site
 	notInFiles map[string][]string
+	files      map[string]PeerFile
 }
 
 func (f *fakeSiteSettings) CompareFiles(context.Context) []siteconfig.Disagreement { return f.inFiles }
 func (f *fakeSiteSettings) Site() (siteconfig.Site, error)                         { return f.site, nil }
 func (f *fakeSiteSettings) NotInFiles() (map[string][]string, error)               { return f.notInFiles, nil }
+func (f *fakeSiteSettings) PeerFiles(context.Context) map[string]PeerFile          { return f.files }
 
 var (
 	peerA, peerB, workerNode = Host{Role: Peer, Name: "a"}, Host{Role: Peer, Name: "b"}, Host{Role: Node, Name: "worker"}
@@ -139,18 +141,22 @@ func TestCheckSettings_FailsWithBothValues(t *testing.T) {
 
 func TestRollback_RefusedIfItWouldLoseSettings(t *testing.T) {
 	notInB := map[string][]string{"b": {"authenticationConfig", "backupS3"}}
+	laterKeyInB := map[string]PeerFile{"a": {Keys: []string{"backupKeep"}}, "b": {Keys: []string{"backupKeep", "backupkeepdaily"}}}
 	for name, c := range map[string]struct {
 		from        string
 		upgraded    int
 		settings    fakeSiteSettings
 		wantRefusal []string
 	}{
-		"nothing has changed":      {from: oldVersion, upgraded: 3},
-		"keys only in the store":   {from: oldVersion, upgraded: 3, settings: fakeSiteSettings{notInFiles: notInB}, wantRefusal: []string{"on b", "authenticationConfig, backupS3", "export --dir"}},
-		"during the upgrade":       {from: oldVersion, upgraded: 2, settings: fakeSiteSettings{notInFiles: notInB}, wantRefusal: []string{"on b"}},
-		"node settings":            {from: "0.2.0", upgraded: 3, settings: fakeSiteSettings{site: nodeSettings}, wantRefusal: []string{"noded.yaml", "nodes: {settings: {}, overrides: []}"}},
-		"the peer has 0.2.0 again": {from: oldVersion, upgraded: 1, settings: fakeSiteSettings{notInFiles: notInB}},
-		"to a later release":       {from: "0.2.1", upgraded: 3, settings: fakeSiteSettings{notInFiles: notInB, site: nodeSettings}},
+		"nothing has changed":             {from: oldVersion, upgraded: 3},
+		"keys only in the store":          {from: oldVersion, upgraded: 3, settings: fakeSiteSettings{notInFiles: notInB}, wantRefusal: []string{"on b", "authenticationConfig, backupS3", "export --dir"}},
+		"during the upgrade":              {from: oldVersion, upgraded: 2, settings: fakeSiteSettings{notInFiles: notInB}, wantRefusal: []string{"on b"}},
+		"node settings":                   {from: "0.2.0", upgraded: 3, settings: fakeSiteSettings{site: nodeSettings}, wantRefusal: []string{"noded.yaml", "nodes: {settings: {}, overrides: []}"}},
+		"the peer has 0.2.0 again":        {from: oldVersion, upgraded: 1, settings: fakeSiteSettings{notInFiles: notInB}},
+		"a later key in the store":        {from: oldVersion, upgraded: 3, settings: fakeSiteSettings{notInFiles: map[string][]string{"b": keysAfterFloor}}},
+		"a later key in a file":           {from: oldVersion, upgraded: 3, settings: fakeSiteSettings{files: laterKeyInB}, wantRefusal: []string{"on b has backupkeepdaily\n", "Remove"}},
+		"a later key on no upgraded peer": {from: oldVersion, upgraded: 1, settings: fakeSiteSettings{files: laterKeyInB}},
+		"to a later release":              {from: "0.2.1", upgraded: 3, settings: fakeSiteSettings{notInFiles: notInB, site: nodeSettings, files: laterKeyInB}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newUpgradeFrom(t, c.from, c.upgraded, &c.settings).coordinator

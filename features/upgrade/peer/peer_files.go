@@ -1,8 +1,10 @@
 package peer
 
 import (
+	"encoding/json"
 	"errors"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -10,6 +12,8 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
+	"github.com/tripod-cluster/tripod/features/upgrade"
+	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
 
 // peerSettings are the site-wide lines of one peer's controld.yaml.
@@ -36,6 +40,26 @@ func readPeerSettings(files fetchedFiles) (peerSettings, error) {
 		values[key] = siteconfig.Setting{Value: setting.Value}
 	}
 	return peerSettings{values: values, complete: file.LinesFrom(files).Readable().Settings()}, nil
+}
+
+// readPeerFile also accepts a file that is invalid in other ways, so that such a fault hides no key.
+func readPeerFile(files fetchedFiles) (upgrade.PeerFile, error) {
+	text, err := files.ReadFile(peer.DefaultConfigPath)
+	if err != nil {
+		return upgrade.PeerFile{}, errUnreadableConfig
+	}
+	document, err := yamlfile.ToJSON(text)
+	if err != nil {
+		return upgrade.PeerFile{}, errUnreadableConfig
+	}
+	var lines map[string]json.RawMessage
+	values := struct {
+		BackupKeep int `json:"backupKeep"`
+	}{peer.Default().BackupKeep}
+	if json.Unmarshal(document, &lines) != nil || json.Unmarshal(document, &values) != nil {
+		return upgrade.PeerFile{}, errUnreadableConfig
+	}
+	return upgrade.PeerFile{Keys: slices.Sorted(maps.Keys(lines)), BackupKeep: values.BackupKeep}, nil
 }
 
 // comparePeerSettings returns the disagreements that are certain, sorted by key. A file that was not fetched counts as

@@ -141,3 +141,20 @@ func TestProperty_ComparisonReportsOnlyCertainDifferences(t *testing.T) {
 		}
 	})
 }
+
+func TestReadPeerFile_ReturnsTheWrittenKeys(t *testing.T) {
+	for _, c := range []struct {
+		text     string
+		wantKeys []string
+		wantKeep int
+	}{
+		{text: "#backupKeepDaily: 7\n", wantKeep: 7},
+		{text: "backupKeep: 30\nbackupKeepDaily:\n", wantKeys: []string{"backupKeep", "backupKeepDaily"}, wantKeep: 30},
+		{text: "backupKeepWeekly: -1\n", wantKeys: []string{"backupKeepWeekly"}, wantKeep: 7},
+	} {
+		got, err := readPeerFile(fileTree{peer.DefaultConfigPath: c.text}.fetched())
+		if err != nil || !slices.Equal(got.Keys, c.wantKeys) || got.BackupKeep != c.wantKeep {
+			t.Errorf("%q: got %+v and %v, want the keys %v and backupKeep %d", c.text, got, err, c.wantKeys, c.wantKeep)
+		}
+	}
+}

@@ -2,14 +2,19 @@ package peer
 
 import (
 	"context"
+	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
+	"github.com/tripod-cluster/tripod/features/upgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
+
+// peerFileTimeout leaves time to store the plan while a peer is down.
+const peerFileTimeout = 5 * time.Second
 
 // siteSettings implements upgrade.SiteSettings.
 type siteSettings struct{ *feature.Peer }
@@ -27,10 +32,33 @@ func (s siteSettings) Site() (siteconfig.Site, error) {
 	return siteconfig.Site{Settings: state.Record.Settings, Disagreements: state.Record.Disagreements()}, nil
 }
 
-// CompareFiles gets the files as a backup does, because 0.2.0 serves that route too.
+// fetchFiles gets the files as a backup does, because 0.2.0 serves that route too.
+func (s siteSettings) fetchFiles(ctx context.Context, host hostclient.Host) (fetchedFiles, error) {
+	return hostapi.Call(ctx, s.Hosts.Target(host), sitebackup.PeerConfigFilesRoute, hostapi.None{})
+}
+
+func (s siteSettings) PeerFiles(ctx context.Context) map[string]upgrade.PeerFile {
+	fetch := func(ctx context.Context, host hostclient.Host) (upgrade.PeerFile, error) {
+		files, err := s.fetchFiles(ctx, host)
+		if err != nil {
+			return upgrade.PeerFile{}, err
+		}
+		return readPeerFile(files)
+	}
+	byPeer := map[string]upgrade.PeerFile{}
+	for _, r := range hostclient.FanOut(ctx, s.peers(), hostclient.Limits{Timeout: peerFileTimeout}, fetch) {
+		if r.Err != nil {
+			s.Log.Warn("cannot check a peer's configuration for the rollback", "peer", r.Host.Name, "err", r.Err)
+			continue
+		}
+		byPeer[r.Host.Name] = r.Value
+	}
+	return byPeer
+}
+
 func (s siteSettings) CompareFiles(ctx context.Context) []siteconfig.Disagreement {
 	fetch := func(ctx context.Context, host hostclient.Host) (peerSettings, error) {
-		files, err := hostapi.Call(ctx, s.Hosts.Target(host), sitebackup.PeerConfigFilesRoute, hostapi.None{})
+		files, err := s.fetchFiles(ctx, host)
 		if err != nil {
 			return peerSettings{}, err
 		}
