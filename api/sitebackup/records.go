@@ -75,6 +75,8 @@ type State struct {
 	DamagedSets  []string  `json:"damagedSets,omitempty"`
 	// InheritedSets counts the sets that stay until an operator takes the destination over.
 	InheritedSets int `json:"inheritedSets,omitempty"`
+	// KeepForRollback has, for each set that retention keeps, the lowest backupKeep with which 0.2.0 keeps it too.
+	KeepForRollback map[string]int `json:"keepForRollback,omitempty"`
 	// The next scheduled runs are counted from these times. Each is zero while its schedule is off.
 	BackupScheduleFrom time.Time `json:"backupScheduleFrom,omitzero"`
 	VerifyScheduleFrom time.Time `json:"verifyScheduleFrom,omitzero"`

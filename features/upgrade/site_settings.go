@@ -125,8 +125,8 @@ func describeStop(disagreements []siteconfig.Disagreement) string {
 		"Each peer still uses its own file.\n  To continue, " + makeFilesEqual + "."
 }
 
-// refuseUnsafeRollback returns an error if the rest of a rollback would drop settings that only the store has, or leave a
-// peer with a file that 0.2.0 rejects. A peer that does not answer is checked again when its turn comes.
+// refuseUnsafeRollback returns an error if the rest of a rollback would drop settings that only the store has, leave a
+// peer with a file that 0.2.0 rejects, or cost backup sets. A peer that does not answer is checked again when its turn comes.
 func (k *Coordinator) refuseUnsafeRollback(ctx context.Context, p Plan) error {
 	if p.Then == "back" {
 		p = p.rollbackPlan()
@@ -146,9 +146,14 @@ func (k *Coordinator) refuseUnsafeRollback(ctx context.Context, p Plan) error {
 		return fmt.Errorf("cannot check which settings a rollback would lose: %w", err)
 	}
 	files := k.filesOf(ctx, remaining)
+	lostSets, err := k.describeLostSets(files)
+	if err != nil {
+		return fmt.Errorf("cannot check which backup sets a rollback would lose: %w", err)
+	}
 	return errors.Join(
 		rollbackRefusal("reads only each host's own file, and would lose settings", losses),
 		rollbackRefusal("would not start with keys that it does not know", describeUnknownKeys(files)),
+		rollbackRefusal("keeps only the newest backupKeep sets, and would delete these backup sets", lostSets),
 	)
 }
 

@@ -33,7 +33,7 @@ func (r reporter) status() (sitebackup.Status, error) {
 	if err != nil {
 		return sitebackup.Status{}, err
 	}
-	state.Describes = ""
+	state.Describes, state.KeepForRollback = "", nil
 	for i, v := range volumes {
 		volumes[i] = v.At(destination)
 	}

@@ -109,8 +109,10 @@ func (m *summary) readDestination(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.writeVolumes(ctx, s.destination, volumeHistory(sets)), m.runs.updateAt(ctx, s.destination, func(state *sitebackup.State) {
-		state.RecoveryKeyOutdated = s.recoveryKeyOutdated
+	in, inventoryErr := m.source.inventory(ctx) // Without it, only the last copies of the volumes are misjudged until the retry.
+	keep := newPolicy(m.settings.current()).keepForRollback(sets, in.volumes())
+	return errors.Join(inventoryErr, m.writeVolumes(ctx, s.destination, volumeHistory(sets)), m.runs.updateAt(ctx, s.destination, func(state *sitebackup.State) {
+		state.RecoveryKeyOutdated, state.KeepForRollback = s.recoveryKeyOutdated, keep
 		state.LastGoodSet, state.LastGood, state.DamagedSets, state.InheritedSets = "", time.Time{}, nil, countInherited(sets)
 		for _, set := range sets {
 			if set.State == sitebackup.Complete && state.LastGoodSet == "" {
