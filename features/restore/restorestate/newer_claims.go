@@ -16,7 +16,8 @@ import (
 // NewerClaims names, as NAMESPACE/NAME, the PVCs that got their volumes after the snapshot.
 type NewerClaims struct {
 	Kept []string
-	// Exchanged PVCs had another volume in the snapshot. Its name follows.
+	// Exchanged PVCs had another volume in the snapshot. Its name follows. Its PersistentVolume stays, also if it was
+	// deleted since, because the newer PVC may be the empty successor of one that was deleted by accident.
 	Exchanged []string
 	// Contested PVCs are not usable, because their volume, whose name follows, returns to its PVC in the snapshot.
 	Contested []string
@@ -72,15 +73,9 @@ func (a *claimAmender) keepClaim(ctx context.Context, kv *mvccpb.KeyValue, claim
 		return err
 	}
 	a.copied = append(a.copied, claim)
-	if old.Spec.VolumeName == "" || old.Spec.VolumeName == claim.Spec.VolumeName {
-		return nil
+	if old.Spec.VolumeName != "" && old.Spec.VolumeName != claim.Spec.VolumeName {
+		a.result.Exchanged = append(a.result.Exchanged, claim.Namespace+"/"+claim.Name+": "+old.Spec.VolumeName)
 	}
-	name, earlier := claim.Namespace+"/"+claim.Name+": "+old.Spec.VolumeName, volumePrefix+old.Spec.VolumeName
-	if !hasKey(a.replaced, earlier) {
-		a.result.Exchanged = append(a.result.Exchanged, name+", which was deleted")
-		return deleteKey(a.restored, []byte(earlier))
-	}
-	a.result.Exchanged = append(a.result.Exchanged, name)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package restorestate
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,11 +74,19 @@ func TestProperty_KeepNewerClaims_NoVolumeIsLostOrReplacedByAnEmptyOne(t *testin
 			}
 		}
 		for name, want := range oldClaims {
-			if latest := claims[name]; want.Spec.VolumeName == "" || latest != nil && latest.Spec.VolumeName != "" {
+			if want.Spec.VolumeName == "" {
 				continue
 			}
-			pv := &corev1.PersistentVolume{}
-			if !c.get(ctx, restored, volumeResource, volumePrefix+want.Spec.VolumeName, pv) || pv.Spec.ClaimRef.UID != want.UID {
+			pv, latest := &corev1.PersistentVolume{}, claims[name]
+			if !c.get(ctx, restored, volumeResource, volumePrefix+want.Spec.VolumeName, pv) ||
+				deletionPending(ctx, c, restored, pv) && pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain {
+				rt.Fatalf("%s: its volume in the snapshot is gone, or would be deleted: %v", name, pv)
+			}
+			hasNewer := latest != nil && latest.Spec.VolumeName != ""
+			if slices.Contains(result.Exchanged, "shop/"+name+": "+pv.Name) != (hasNewer && latest.Spec.VolumeName != pv.Name) {
+				rt.Fatalf("%s: got %+v, want it reported exactly if it has another volume", name, result)
+			}
+			if !hasNewer && pv.Spec.ClaimRef.UID != want.UID {
 				rt.Fatalf("%s has no newer volume, but has lost that of the snapshot: %v", name, pv.Spec.ClaimRef)
 			}
 		}

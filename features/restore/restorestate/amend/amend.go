@@ -40,7 +40,8 @@ func State(ctx context.Context, restored, replaced *store.Store, encryptionConfi
 		formatNameList(fmt.Sprintf("%d in total. A workload that loses all its pods is unavailable meanwhile", stopped), workloads))
 	review, reviewErr := restorestate.FindObjectsToReview(ctx, restored, replaced, encryptionConfig)
 	printSection(out, "Review these objects",
-		formatNameList("These PVCs return as Bound, but their PersistentVolumes were deleted. If one cannot be mounted, recreate it", review.ClaimsWithoutVolume),
+		formatNameList("These PVCs return, but their volumes were deleted. Local and Ceph volumes come back by themselves while they are in\n"+
+			"  the trash, which keeps them for up to 72 hours. If a PVC cannot be mounted, restore it from a backup or recreate it", review.ClaimsWithoutVolume),
 		formatNameList("These PersistentVolumes are newer than the snapshot and have no PVC. They are not restored, but their data stays", review.NewerVolumes),
 		formatNameList("These Nodes were deleted, and return. Delete them again", review.ReturningNodes),
 		formatNameList("These were being deleted. Their deletion continues, with all their objects", review.Terminating))

@@ -15,8 +15,11 @@ func keepNewerClaims(ctx context.Context, restored, replaced *store.Store, encry
 	claims, err := restorestate.KeepNewerClaims(ctx, restored, replaced, encryptionConfig)
 	printSection(out, "Some PVCs got their volumes after the snapshot",
 		formatNameList("These are kept, with their volumes and namespaces. Delete those that you no longer need", claims.Kept),
-		formatNameList("These keep their current volumes instead of the ones that they had in the snapshot", claims.Exchanged),
 		formatNameList("These cannot be used, because their volumes return to other PVCs", claims.Contested))
+	printSection(out, "Warning: some PVCs keep their current volumes, which may be empty, instead of those in the snapshot",
+		formatNameList("The snapshot's PersistentVolumes stay, with the policy Retain. To switch a PVC back, scale its workload to zero, and run\n"+
+			"  `kubectl patch pv VOLUME -p '{\"spec\":{\"claimRef\":{\"uid\":null}}}'` and `kubectl -n NAMESPACE delete pvc PVC`.\n"+
+			"  Then create the PVC again, or run `controld volume undelete PVC -n NAMESPACE --volume VOLUME`", claims.Exchanged))
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some PVCs could not be kept, and may be created again with empty volumes, such as %s\n", firstError(err))
 	}
