@@ -42,7 +42,23 @@ func (o *RestoreOptions) readReplaced(r restoreTarget, info etcddb.Info, printf 
 		}
 		return fromOrigin(info.Origin)
 	}
+	warnOfMixedReleases(old.Members, printf)
 	return old
+}
+
+// warnOfMixedReleases warns that the holds of a restore depend on every peer, because each admits pods and may lead.
+func warnOfMixedReleases(members []raftfsm.Member, printf func(string, ...any)) {
+	var peers []string
+	versions := map[string]bool{}
+	for _, m := range members {
+		if m.Version != "" {
+			peers, versions[m.Version] = append(peers, m.Name+": "+m.Version), true
+		}
+	}
+	if len(versions) > 1 {
+		printList(printf, "warning: the peers run different releases. An older one may start pods that must wait for their volumes, and may not\n"+
+			"release those that wait. Install this host's release on all peers", peers)
+	}
 }
 
 // readReplacedForPreview reads that state while the peer may be running. It returns nil if it cannot.
@@ -55,6 +71,7 @@ func (o *RestoreOptions) readReplacedForPreview(r restoreTarget, printf func(str
 		printf("This preview assumes that this host's data is lost, because it cannot be read now: %v\n", err)
 		return nil
 	}
+	warnOfMixedReleases(old.Members, printf)
 	return old.Store
 }
 
@@ -62,7 +79,7 @@ func (o *RestoreOptions) readReplacedForPreview(r restoreTarget, printf func(str
 // rollback. It changes only s, so that the preview can run it too. replaced is nil if that state is lost.
 // complete is false if a step has failed that must not stop the restore.
 func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, r restoreTarget, keys *restoreKeys, printf func(string, ...any)) (complete bool, err error) {
-	hardens, err := o.keepSecuritySettings(s, replaced, printf)
+	added, err := o.keepSecuritySettings(s, replaced, printf)
 	if err != nil {
 		return false, err
 	}
@@ -73,7 +90,7 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	if replaced != nil && r.sealedDocument != nil && replaced.Revision() < snapshotRevision {
 		replaced = nil
 	}
-	if hardens {
+	if added.hardening {
 		own, _ := o.ownDocument(replaced)
 		keys.hardened, keys.Cluster = true, unionOfKeys(own.SecretKeys, keys.Cluster)
 	}
@@ -82,7 +99,7 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 			return false, err
 		}
 	}
-	if hardens {
+	if added.hardening {
 		if err := keys.EncryptProtectedValues(ctx, s); err != nil {
 			return false, fmt.Errorf("encrypt the snapshot's Secrets: %.500s", err)
 		}
@@ -91,7 +108,7 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 		return true, nil
 	}
 	complete = true
-	if err := o.carryForward(ctx, s, replaced, snapshotRevision, keys, printf); err != nil {
+	if err := o.carryForward(ctx, s, replaced, snapshotRevision, keys, added, printf); err != nil {
 		printf("warning: a revocation may be undone, a generated password may be lost, or a hook may run again, because a record cannot be read: %.500s\n", err)
 		complete = false
 	}
@@ -123,7 +140,7 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	return complete, nil
 }
 
-func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, keys *restoreKeys, printf func(string, ...any)) error {
+func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, keys *restoreKeys, added addedSecurity, printf func(string, ...any)) error {
 	tags, tagsErr := restorestate.ReadImageTags(s)
 	if replaced == nil {
 		printf("This host has no data that is newer than the snapshot, so the restore cannot know what has changed since. Access that\n" +
@@ -154,7 +171,7 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 	printList(printf, "These applications are applied again as they are installed on the peers. To return to the snapshot's version, install\n"+
 		"it, or remove a newer application, on each peer that has it, after the restore. Its Jobs and hooks then wait until you\n"+
 		"start or skip them", reapplied)
-	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr, o.keepRevocations(ctx, s, replaced, keys.Keyring, printf))
+	return errors.Join(err, tagsErr, revertErr, generatedErr, reappliedErr, o.keepRevocations(ctx, s, replaced, keys.Keyring, added, printf))
 }
 
 // printList prints nothing if there are no items.

@@ -30,45 +30,49 @@ func currentSecurity(stateDir string, replaced *store.Store) security.Settings {
 	return own
 }
 
+// addedSecurity says what a restored cluster has that its snapshot lacks.
+type addedSecurity struct{ hardening, cis bool }
+
 // keepSecuritySettings gives s the stricter of its own and the current security settings, unless the operator rolls
-// them back. It reports whether that hardens the snapshot of a legacy cluster. replaced may be nil.
-func (o *RestoreOptions) keepSecuritySettings(s, replaced *store.Store, printf func(string, ...any)) (hardens bool, err error) {
+// them back. replaced may be nil.
+func (o *RestoreOptions) keepSecuritySettings(s, replaced *store.Store, printf func(string, ...any)) (added addedSecurity, err error) {
 	current := currentSecurity(o.Config.StateDir, replaced)
 	var snapshot security.Record
 	if _, err := (records.Store{Local: s}).Get(security.Key, &snapshot); err != nil {
-		return false, fmt.Errorf("read the snapshot's security settings: %w: try another snapshot", err)
+		return added, fmt.Errorf("read the snapshot's security settings: %w: try another snapshot", err)
 	}
 	stricter := snapshot.Stricter(current)
 	switch {
 	case !current.Hardened() || snapshot.Settings == current:
-		return false, nil
+		return added, nil
 	case o.RollBackSecurity || stricter == snapshot.Settings:
 		printf("The security settings return to those of the snapshot. `controld harden` changes them afterwards.\n  current:  %s\n  snapshot: %s\n", current, snapshot.Settings)
 		if !snapshot.Hardened() {
 			printf("Until then, the cluster does not encrypt Secrets with its own key, and copies of the current admin kubeconfig have no\npermissions. Each peer reissues its own admin kubeconfig.\n")
 		}
-		return false, nil
+		return added, nil
 	}
 	printf("The stricter security settings stay. To return to those of the snapshot, restore with %s.\n  restored: %s\n  snapshot: %s\n",
 		rollBackSecurityFlag, stricter, snapshot.Settings)
 	value, err := json.Marshal(security.NewRecord(stricter))
 	if err != nil {
-		return false, err
+		return added, err
 	}
-	return !snapshot.Hardened(), putKey(s, security.Key, value)
+	added = addedSecurity{hardening: !snapshot.Hardened(), cis: stricter.Profile == security.CIS && snapshot.Profile != security.CIS}
+	return added, putKey(s, security.Key, value)
 }
 
 // keepRevocations withholds the access that was revoked since the snapshot, and says how to get it back.
-func (o *RestoreOptions) keepRevocations(ctx context.Context, s, replaced *store.Store, keys restorestate.Keyring, printf func(string, ...any)) error {
+func (o *RestoreOptions) keepRevocations(ctx context.Context, s, replaced *store.Store, keys restorestate.Keyring, added addedSecurity, printf func(string, ...any)) error {
 	if o.RollBackSecurity {
 		printf("Roles, bindings, ServiceAccounts and Pod Security labels return to the snapshot, with any access that was revoked since.\n")
 		return nil
 	}
-	changes, err := restorestate.KeepRevocations(ctx, s, replaced, keys)
+	changes, err := restorestate.KeepRevocations(ctx, s, replaced, keys, added.cis)
 	printList(printf, "This access was removed after the snapshot, and is withheld. To get some of it back, grant it again with kubectl.\n"+
 		"To get all of it back, restore with "+rollBackSecurityFlag, changes.Withheld)
 	printList(printf, "This access was removed too, but returns because restored workloads or the cluster need it", changes.Needed)
-	printList(printf, "These namespaces keep their stricter Pod Security labels, which may reject the snapshot's pods. Change them with\n"+
+	printList(printf, "These namespaces keep their current Pod Security labels. A stricter one may reject the snapshot's pods. Change them with\n"+
 		"`kubectl label`, or restore with "+rollBackSecurityFlag, changes.PodSecurity)
 	return err
 }

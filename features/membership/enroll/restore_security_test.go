@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
+	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -112,6 +114,36 @@ func TestRestore_WithholdsARevokedBindingWithoutTheFlag(t *testing.T) {
 		named := strings.Contains(out, "--roll-back-security:\n  ClusterRoleBinding ann, to ClusterRole edit: user ann")
 		if returned := storedValue(t, s, key) != nil; returned != rollBack || named == rollBack {
 			t.Errorf("with the flag %t: got the binding back: %t, and the output %q", rollBack, returned, out)
+		}
+	}
+}
+
+func TestRestore_KeepsTheExemptionsThatCameWithTheCISProfile(t *testing.T) {
+	const key = "/registry/namespaces/kube-system"
+	old, current := hardenedDocuments(t)
+	values := func(profile security.Profile, labels string) map[string]string {
+		return map[string]string{
+			security.Key: jsonText(t, security.NewRecord(security.Settings{Profile: profile})),
+			key:          `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"kube-system","uid":"u","labels":{` + labels + `}}}`,
+		}
+	}
+	for profile, want := range map[security.Profile]bool{security.Standard: true, security.CIS: false} {
+		s := stateWithDocument(t, old, 100, values(profile, ""))
+		replaced := stateWithDocument(t, current, 200, values(security.CIS, `"pod-security.kubernetes.io/enforce":"privileged"`))
+		out, err := restoreInMemory(t, peerWithDocument(t, current), s, replaced)
+		must(t, err)
+		if strings.Contains(string(storedValue(t, s, key)), "privileged") != want {
+			t.Errorf("a snapshot with the %s profile: got the output %q, want the label kept: %t", profile, out, want)
+		}
+	}
+}
+
+func TestWarnOfMixedReleases_NamesThePeers(t *testing.T) {
+	for version, want := range map[string]bool{"v2": false, "": false, "v1": true} {
+		var out strings.Builder
+		warnOfMixedReleases([]raftfsm.Member{{Name: "a", Version: "v2"}, {Name: "b", Version: version}}, func(format string, a ...any) { fmt.Fprintf(&out, format, a...) })
+		if strings.Contains(out.String(), "b: "+version) != want {
+			t.Errorf("%q: got %q, want a warning: %t", version, &out, want)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package restorestate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/authentication/serviceaccount"
 	"k8s.io/apiserver/pkg/authentication/user"
+	podsecurity "k8s.io/pod-security-admission/api"
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/store"
@@ -26,7 +26,7 @@ type AccessChanges struct {
 	Withheld []string
 	// Needed has the grants that were removed too, but return because a restored workload or the cluster needs them.
 	Needed []string
-	// PodSecurity has the namespaces' labels that are stricter than in the snapshot, and stay.
+	// PodSecurity has the namespaces' labels that differ from the snapshot, and stay.
 	PodSecurity []string
 }
 
@@ -35,21 +35,24 @@ type AccessChanges struct {
 var essentialGroups = []string{user.SystemPrivilegedGroup, admincredential.Group}
 
 // KeepRevocations removes from restored the access that was revoked between the snapshot and replaced: subjects of
-// bindings, rules of roles, and tokens of ServiceAccounts. It also keeps stricter Pod Security labels.
+// bindings, rules of roles, and tokens of ServiceAccounts. It also keeps stricter Pod Security labels. addsCIS says that
+// restored has the CIS profile and the snapshot had not. A namespace without a label then takes its current one, which
+// may exempt it from that profile.
 //
 // The objects of a namespace that was deleted return unchanged. So do the grants to essentialGroups, and to a
 // ServiceAccount whose workload was deleted or got other images. It does nothing if replaced is the state of another
 // cluster. It continues after errors, and an object that replaced has but that cannot be read counts as deleted.
-func KeepRevocations(ctx context.Context, restored, replaced *store.Store, keys Keyring) (AccessChanges, error) {
+func KeepRevocations(ctx context.Context, restored, replaced *store.Store, keys Keyring, addsCIS bool) (AccessChanges, error) {
 	c := &storageCodec{transformers: keys.Active.transformers}
 	if !c.sameCluster(ctx, restored, replaced) {
 		return AccessChanges{}, nil
 	}
 	a := &accessAmender{
 		storageCodec: c, keys: keys, restored: restored, replaced: replaced,
-		deletedNamespaces: map[string]bool{}, restoredAccounts: map[string]bool{}, amendedRoles: map[rbacName]*role{},
+		deletedNamespaces: map[string]bool{}, restoredAccounts: map[string]bool{}, usedSecrets: map[string]bool{},
+		amendedRoles: map[rbacName]*role{},
 	}
-	err := errors.Join(a.amendNamespaces(ctx), a.findRestoredAccounts(ctx), a.amendRBAC(ctx), a.amendServiceAccounts(ctx))
+	err := errors.Join(a.amendNamespaces(ctx, addsCIS), a.findNeeds(ctx), a.amendRBAC(ctx), a.amendServiceAccounts(ctx))
 	return a.changes, err
 }
 
@@ -61,12 +64,14 @@ type accessAmender struct {
 	deletedNamespaces  map[string]bool
 	// restoredAccounts has the user names of the ServiceAccounts whose workloads the restore brings back.
 	restoredAccounts map[string]bool
+	// usedSecrets has the Secrets that the snapshot's workloads name, as NAMESPACE/NAME.
+	usedSecrets map[string]bool
 	// amendedRoles has the result of amendRole, which is nil for a role that was removed.
 	amendedRoles map[rbacName]*role
 	changes      AccessChanges
 }
 
-func (a *accessAmender) amendNamespaces(ctx context.Context) error {
+func (a *accessAmender) amendNamespaces(ctx context.Context, addsCIS bool) error {
 	return forEachObject(ctx, a.storageCodec, a.restored, namespaceResource, func(kv *mvccpb.KeyValue, namespace *corev1.Namespace) error {
 		latest, current := &corev1.Namespace{}, getKey(a.replaced, string(kv.Key))
 		if current != nil {
@@ -76,49 +81,17 @@ func (a *accessAmender) amendNamespaces(ctx context.Context) error {
 		}
 		if current == nil || latest.UID != namespace.UID || latest.DeletionTimestamp != nil {
 			a.deletedNamespaces[namespace.Name] = true
-			return nil
+			if !addsCIS || current == nil || namespace.Labels[podsecurity.EnforceLevelLabel] != "" {
+				return nil
+			}
 		}
-		kept := keepStricterPodSecurity(namespace, latest)
+		kept := keepStricterPodSecurity(namespace, latest, addsCIS)
 		if len(kept) == 0 {
 			return nil
 		}
 		a.changes.PodSecurity = append(a.changes.PodSecurity, namespace.Name+": "+strings.Join(kept, ", "))
 		return a.putObject(ctx, a.restored, namespaceResource, kv, namespace)
 	})
-}
-
-// findRestoredAccounts compares the workloads. One that still exists with the same images has run without the revoked
-// grants, or was meant to lose them.
-func (a *accessAmender) findRestoredAccounts(ctx context.Context) error {
-	old, oldErr := a.accountsByWorkload(ctx, a.restored)
-	latest, latestErr := a.accountsByWorkload(ctx, a.replaced)
-	for workload, account := range old {
-		if latest[workload] != account && latestErr == nil {
-			a.restoredAccounts[account] = true
-		}
-	}
-	return errors.Join(oldErr, latestErr)
-}
-
-// accountsByWorkload maps a description of each workload and its images to the user name of its ServiceAccount.
-func (a *accessAmender) accountsByWorkload(ctx context.Context, s *store.Store) (map[string]string, error) {
-	accounts := map[string]string{}
-	add := func(name, namespace string, spec *corev1.PodSpec) {
-		for _, container := range slices.Concat(spec.InitContainers, spec.Containers) {
-			name += " " + container.Image
-		}
-		accounts[name] = serviceaccount.MakeUsername(namespace, cmp.Or(spec.ServiceAccountName, "default"))
-	}
-	templates, err := a.podTemplates(ctx, s)
-	for _, t := range templates {
-		add(t.kind+" "+t.Namespace+"/"+t.Name, t.Namespace, t.spec)
-	}
-	return accounts, errors.Join(err, forEachObject(ctx, a.storageCodec, s, podResource, func(_ *mvccpb.KeyValue, pod *corev1.Pod) error {
-		if !hasTemplate(pod) && !podFinished(pod) && pod.DeletionTimestamp == nil {
-			add(workloadName(pod), pod.Namespace, &pod.Spec)
-		}
-		return nil
-	}))
 }
 
 // isNeeded reports whether a subject gets all of its access in the snapshot back.
@@ -186,8 +159,9 @@ func (a *accessAmender) amendBinding(ctx context.Context, snapshot, current rbac
 	return a.keys.putObject(ctx, a.restored, b.key(), b.object())
 }
 
-// amendRole removes the rules that were revoked, unless all who have the role are entitled to them. If only some are,
-// they get a copy of the role.
+// amendRole removes the rules that were revoked, unless all who have the role are entitled to them. Otherwise the
+// subjects that are needed get a copy of the role. A deleted role that nobody has returns, because a restored operator
+// may bind it.
 func (a *accessAmender) amendRole(ctx context.Context, snapshot, current rbacState, old *role) error {
 	if _, done := a.amendedRoles[old.name()]; done || a.deletedNamespaces[old.Namespace] {
 		return nil
@@ -208,16 +182,17 @@ func (a *accessAmender) amendRole(ctx context.Context, snapshot, current rbacSta
 	if len(revoked) == 0 {
 		return nil
 	}
-	users, everyoneIsEntitled := a.entitledUsers(snapshot, current, old)
-	needed := slices.ContainsFunc(users, func(b *binding) bool {
-		return slices.ContainsFunc(b.Subjects, func(s rbacv1.Subject) bool { return a.isNeeded(subjectOf(s, b.Namespace)) })
-	})
+	users := a.neededUsers(snapshot, old)
 	description := fmt.Sprintf("%s: %s", old.name(), strings.Join(slices.Compact(slices.Sorted(slices.Values(revoked))), "; "))
-	if everyoneIsEntitled {
-		if needed {
+	switch {
+	case !a.grantsOnlyToEntitled(snapshot, current, old):
+	case old.AggregationRule == nil && (latest == nil || snapshot.isInUse(old)):
+		if len(users) > 0 {
 			a.changes.Needed = append(a.changes.Needed, description)
 		}
 		return nil
+	case latest == nil: // A controller replaces its rules with those of the narrowed roles.
+		return a.copyRole(ctx, old, users)
 	}
 	a.changes.Withheld = append(a.changes.Withheld, description)
 	copyErr := a.copyRole(ctx, old, users)
@@ -249,30 +224,35 @@ func (a *accessAmender) amendParts(ctx context.Context, snapshot, current rbacSt
 	return rules, changed, nil
 }
 
-// entitledUsers returns the bindings of a role, reduced to the subjects that are entitled to its rules. isEveryone
-// reports whether the role is in use, and can stay as it is.
-func (a *accessAmender) entitledUsers(snapshot, current rbacState, r *role) (users []*binding, isEveryone bool) {
-	isEveryone = r.AggregationRule == nil // Otherwise a controller replaces its rules with those of the narrowed roles.
-	for _, b := range snapshot.bindings {
-		if b.role() != r.name() {
-			continue
-		}
+// neededUsers returns the bindings of a role, reduced to the subjects that are needed.
+func (a *accessAmender) neededUsers(snapshot rbacState, r *role) (users []*binding) {
+	for _, b := range snapshot.bindingsOf(r) {
 		reduced := &binding{*b.DeepCopy()}
-		reduced.Subjects = slices.DeleteFunc(reduced.Subjects, func(s rbacv1.Subject) bool {
-			return !a.isEntitled(current, subjectOf(s, b.Namespace), b.Namespace, r.Rules)
-		})
-		isEveryone = isEveryone && len(reduced.Subjects) == len(b.Subjects)
+		reduced.Subjects = slices.DeleteFunc(reduced.Subjects, func(s rbacv1.Subject) bool { return !a.isNeeded(subjectOf(s, b.Namespace)) })
 		if len(reduced.Subjects) > 0 {
 			users = append(users, reduced)
 		}
 	}
-	isAggregated := false
-	for name, aggregate := range snapshot.roles {
-		if aggregate.selects(r) {
-			isAggregated, isEveryone = true, isEveryone && covers(current.roles[name].rules(), r.Rules)
+	return users
+}
+
+// grantsOnlyToEntitled reports whether all who get a role's rules, also through an aggregated role, are entitled to them.
+func (a *accessAmender) grantsOnlyToEntitled(snapshot, current rbacState, r *role) bool {
+	bindings := snapshot.bindingsOf(r)
+	for _, aggregate := range snapshot.aggregatesOf(r) {
+		switch latest := current.roles[aggregate.name()]; {
+		case covers(latest.rules(), r.Rules):
+		case latest == nil && current.roles[r.name()] == nil && len(snapshot.aggregatesOf(aggregate)) == 0:
+			bindings = append(bindings, snapshot.bindingsOf(aggregate)...)
+		default:
+			return false
 		}
 	}
-	return users, isEveryone && (isAggregated || len(users) > 0)
+	return !slices.ContainsFunc(bindings, func(b *binding) bool {
+		return slices.ContainsFunc(b.Subjects, func(s rbacv1.Subject) bool {
+			return !a.isEntitled(current, subjectOf(s, b.Namespace), b.Namespace, r.Rules)
+		})
+	})
 }
 
 // copyRole gives the subjects of some bindings the rules that a role has in the snapshot.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -166,7 +167,7 @@ func TestProperty_KeepRevocations_OnlyNeededAccessReturns(t *testing.T) {
 		restored, replaced := old.store(t), current.store(t)
 		before, latest := permissions(t, restored), permissions(t, replaced)
 
-		changes, err := KeepRevocations(t.Context(), restored, replaced, Keyring{})
+		changes, err := KeepRevocations(t.Context(), restored, replaced, Keyring{}, false)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -185,8 +186,18 @@ func TestProperty_KeepRevocations_OnlyNeededAccessReturns(t *testing.T) {
 				rt.Fatalf("%s was revoked, but has returned: %+v", permission, changes)
 			}
 		}
-		if latest.IsSuperset(before) && !after.Equal(before) {
+		// Who has lost the rules of an aggregated role gets no copy, even if a newer binding grants them.
+		if old["/registry/clusterroles/sum"] == nil && latest.IsSuperset(before) && !after.Equal(before) {
 			rt.Fatalf("nothing was revoked, but %q were withheld: %+v", sets.List(before.Difference(after)), changes)
+		}
+		state, err := (&storageCodec{}).readRBAC(t.Context(), restored)
+		if err != nil {
+			rt.Fatal(err)
+		}
+		for _, b := range state.bindings {
+			if old[b.key()] == nil && slices.ContainsFunc(b.Subjects, func(s rbacv1.Subject) bool { return !slices.Contains(needed, s.Name) }) {
+				rt.Fatalf("got the copy %s for %v, want only subjects among %q", b, b.Subjects, needed)
+			}
 		}
 	})
 }
@@ -203,7 +214,7 @@ func TestKeepRevocations_DeletedNamespaceReturnsWithItsAccess(t *testing.T) {
 	for _, current := range []objects{{}, {namespacePrefix + "shop": terminating}, {namespacePrefix + "shop": recreated}} {
 		restored := old.store(t)
 		before := restored.Revision()
-		if changes, err := KeepRevocations(t.Context(), restored, current.store(t), Keyring{}); err != nil || restored.Revision() != before {
+		if changes, err := KeepRevocations(t.Context(), restored, current.store(t), Keyring{}, false); err != nil || restored.Revision() != before {
 			t.Errorf("%v: got %+v, %v, want no change", current, changes, err)
 		}
 	}
@@ -226,7 +237,7 @@ func TestKeepRevocations_RevokedTokensStayInvalid(t *testing.T) {
 	} {
 		c.current[namespacePrefix+"shop"] = shopNamespace(nil)
 		restored := objects{namespacePrefix + "shop": shopNamespace(nil), accountKey: account, secretKey: token}.store(t)
-		changes, err := KeepRevocations(t.Context(), restored, c.current.store(t), Keyring{})
+		changes, err := KeepRevocations(t.Context(), restored, c.current.store(t), Keyring{}, false)
 		codec, gotAccount, gotToken := &storageCodec{}, &corev1.ServiceAccount{}, &corev1.Secret{}
 		hasAccount := codec.get(t.Context(), restored, corev1.Resource("serviceaccounts"), accountKey, gotAccount)
 		hasToken := codec.get(t.Context(), restored, corev1.Resource("secrets"), secretKey, gotToken)
@@ -252,15 +263,105 @@ func TestProperty_KeepRevocations_PodSecurityIsNeverWeaker(t *testing.T) {
 			return labels
 		}
 		const key = namespacePrefix + "shop"
-		old, current := draw(), draw()
+		old, current, addsCIS := draw(), draw(), rapid.Bool().Draw(rt, "the CIS profile is newer")
+		want := max(strictness(old), strictness(current))
+		if addsCIS && old[level] == "" && current[level] != "" {
+			want = strictness(current)
+		}
 		restored, got := objects{key: shopNamespace(old)}.store(t), &corev1.Namespace{}
-		changes, err := KeepRevocations(t.Context(), restored, objects{key: shopNamespace(current)}.store(t), Keyring{})
+		changes, err := KeepRevocations(t.Context(), restored, objects{key: shopNamespace(current)}.store(t), Keyring{}, addsCIS)
 		if err != nil {
 			rt.Fatal(err)
 		}
 		err = (&storageCodec{}).decode(t.Context(), namespaceResource, getKey(restored, key), got)
-		if err != nil || strictness(got.Labels) != max(strictness(old), strictness(current)) || maps.Equal(got.Labels, old) != (len(changes.PodSecurity) == 0) {
+		if err != nil || strictness(got.Labels) != want || maps.Equal(got.Labels, old) != (len(changes.PodSecurity) == 0) {
 			rt.Fatalf("got %v, %q and %v from %v and %v, want the stricter labels", got.Labels, changes.PodSecurity, err, old, current)
 		}
 	})
+}
+
+// withoutRevocations restores old over current. Both get the namespace shop.
+func withoutRevocations(t *testing.T, old, current objects) *store.Store {
+	t.Helper()
+	old[namespacePrefix+"shop"], current[namespacePrefix+"shop"] = shopNamespace(nil), shopNamespace(nil)
+	restored := old.store(t)
+	if _, err := KeepRevocations(t.Context(), restored, current.store(t), Keyring{}, false); err != nil {
+		t.Fatal(err)
+	}
+	return restored
+}
+
+func TestKeepRevocations_TokenReturnsOnlyForAWorkloadThatNamesIt(t *testing.T) {
+	const key, deploymentKey = "/registry/secrets/shop/token", "/registry/deployments/shop/app"
+	token := func(uid types.UID, value string) *corev1.Secret {
+		secret := &corev1.Secret{ObjectMeta: inShop("token"), Type: corev1.SecretTypeServiceAccountToken, Data: map[string][]byte{"token": []byte(value)}}
+		secret.UID, secret.Annotations = uid, map[string]string{corev1.ServiceAccountNameKey: workloadAccount.Name}
+		return secret
+	}
+	for name, c := range map[string]struct {
+		current objects
+		isNamed bool
+		want    string
+	}{
+		"deleted":           {objects{}, false, ""},
+		"deleted and named": {objects{}, true, "old"},
+		"created again":     {objects{key: token("second", "new")}, true, "new"},
+		"issued again":      {objects{key: token("first", "new")}, false, "new"},
+	} {
+		deployment, got := deploymentOf("app:1"), &corev1.Secret{}
+		if c.isNamed {
+			deployment.Spec.Template.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "token"}}}}
+		}
+		c.current[deploymentKey] = deploymentOf("app:2")
+		restored := withoutRevocations(t, objects{key: token("first", "old"), deploymentKey: deployment}, c.current)
+		if exists := (&storageCodec{}).get(t.Context(), restored, corev1.Resource("secrets"), key, got); exists != (c.want != "") || string(got.Data["token"]) != c.want {
+			t.Errorf("%s: got %q, want %q", name, got.Data, c.want)
+		}
+	}
+}
+
+func TestKeepRevocations_WorkThatHasEndedNeedsNoAccess(t *testing.T) {
+	const bindingKey, podKey, jobKey = "/registry/rolebindings/shop/x", podPrefix + "shop/p", jobPrefix + "shop/j"
+	pod := func(image, apiVersion, kind string, phase corev1.PodPhase) *corev1.Pod {
+		p := &corev1.Pod{ObjectMeta: inShop("p"), Spec: deploymentOf(image).Spec.Template.Spec, Status: corev1.PodStatus{Phase: phase}}
+		if kind != "" {
+			p.OwnerReferences = []metav1.OwnerReference{{APIVersion: apiVersion, Kind: kind, Name: "j", UID: "j", Controller: new(true)}}
+		}
+		return p
+	}
+	job := &batchv1.Job{ObjectMeta: inShop("j"), Spec: batchv1.JobSpec{Template: deploymentOf("app:1").Spec.Template}}
+	bare := pod("app:1", "", "", corev1.PodRunning)
+	for name, c := range map[string]struct {
+		old, current objects
+		want         bool
+	}{
+		"Job":                       {objects{jobKey: job, podKey: pod("app:1", "batch/v1", "Job", corev1.PodRunning)}, objects{}, false},
+		"deleted pod":               {objects{podKey: bare}, objects{}, false},
+		"finished pod":              {objects{podKey: bare}, objects{podKey: pod("app:1", "", "", corev1.PodSucceeded)}, false},
+		"upgraded pod":              {objects{podKey: bare}, objects{podKey: pod("app:2", "", "", corev1.PodRunning)}, true},
+		"an operator's deleted pod": {objects{podKey: pod("app:1", "example.com/v1", "Cluster", corev1.PodRunning)}, objects{}, true},
+	} {
+		c.old[bindingKey] = &rbacv1.RoleBinding{ObjectMeta: inShop("x"), RoleRef: rbacv1.RoleRef{Kind: "Role", Name: "a"}, Subjects: []rbacv1.Subject{workloadAccount}}
+		if got := hasKey(withoutRevocations(t, c.old, c.current), bindingKey); got != c.want {
+			t.Errorf("%s: got the binding back: %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestKeepRevocations_DeletedRolesThatNobodyHasReturn(t *testing.T) {
+	selector, rules := map[string]string{"part": "true"}, []rbacv1.PolicyRule{{APIGroups: []string{""}, Verbs: []string{"get"}, Resources: []string{"pods"}}}
+	old := objects{
+		"/registry/clusterroles/a": &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Rules: rules},
+		"/registry/clusterroles/b": &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "b", Labels: selector}, Rules: rules},
+		"/registry/clusterroles/sum": &rbacv1.ClusterRole{
+			ObjectMeta: metav1.ObjectMeta{Name: "sum"}, Rules: rules,
+			AggregationRule: &rbacv1.AggregationRule{ClusterRoleSelectors: []metav1.LabelSelector{{MatchLabels: selector}}},
+		},
+	}
+	restored := withoutRevocations(t, old, objects{})
+	for key := range old {
+		if !hasKey(restored, key) {
+			t.Errorf("%s was not restored", key)
+		}
+	}
 }

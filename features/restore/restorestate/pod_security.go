@@ -14,11 +14,14 @@ import (
 var podSecurityLevels = []string{string(podsecurity.LevelPrivileged), "", string(podsecurity.LevelBaseline), string(podsecurity.LevelRestricted)}
 
 // keepStricterPodSecurity gives a namespace the Pod Security level and version of latest, in each mode in which those are
-// stricter. It describes the changes.
-func keepStricterPodSecurity(namespace, latest *corev1.Namespace) (kept []string) {
+// stricter. It describes the changes. addsCIS is that of KeepRevocations.
+func keepStricterPodSecurity(namespace, latest *corev1.Namespace, addsCIS bool) (kept []string) {
 	for _, level := range []string{podsecurity.EnforceLevelLabel, podsecurity.AuditLevelLabel, podsecurity.WarnLevelLabel} {
 		version := level + "-version"
 		order := slices.Index(podSecurityLevels, latest.Labels[level]) - slices.Index(podSecurityLevels, namespace.Labels[level])
+		if addsCIS && namespace.Labels[level] == "" && latest.Labels[level] != "" {
+			order = 1 // The namespace was privileged in the snapshot.
+		}
 		if order < 0 || order == 0 && !isOlderPolicy(namespace.Labels[version], latest.Labels[version]) {
 			continue
 		}

@@ -237,3 +237,17 @@ func (r rbacState) rulesOf(s subject, namespace string) (rules []rbacv1.PolicyRu
 	}
 	return rules
 }
+
+// bindingsOf returns the bindings that give a role to any subject.
+func (r rbacState) bindingsOf(target *role) []*binding {
+	return slices.DeleteFunc(slices.Clone(r.bindings), func(b *binding) bool { return b.role() != target.name() || len(b.Subjects) == 0 })
+}
+
+// aggregatesOf returns the roles that aggregate part, in any order.
+func (r rbacState) aggregatesOf(part *role) []*role {
+	return slices.DeleteFunc(slices.Collect(maps.Values(r.roles)), func(aggregate *role) bool { return !aggregate.selects(part) })
+}
+
+func (r rbacState) isInUse(target *role) bool {
+	return len(r.bindingsOf(target))+len(r.aggregatesOf(target)) > 0
+}

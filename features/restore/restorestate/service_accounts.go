@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/uuid"
-	"k8s.io/apiserver/pkg/authentication/serviceaccount"
 )
 
 func newUID() types.UID { return uuid.NewUUID() }
@@ -36,32 +35,50 @@ func (a *accessAmender) amendServiceAccounts(ctx context.Context) error {
 	}))
 }
 
-func (a *accessAmender) amendTokenSecret(ctx context.Context, kv *mvccpb.KeyValue, newUIDs map[string]types.UID) error {
+// readTokenSecret returns nil for a Secret of another type.
+func (a *accessAmender) readTokenSecret(ctx context.Context, kv *mvccpb.KeyValue) (secret *corev1.Secret, _ error) {
 	plain, err := a.keys.decrypt(ctx, kv)
 	if err != nil || !bytes.Contains(plain, []byte(corev1.SecretTypeServiceAccountToken)) {
+		return nil, err
+	}
+	decoded := &corev1.Secret{}
+	if a.decode(ctx, corev1.Resource("secrets"), &mvccpb.KeyValue{Key: kv.Key, Value: plain}, decoded) != nil {
+		return nil, errDamagedObject
+	}
+	if decoded.Type == corev1.SecretTypeServiceAccountToken {
+		secret = decoded
+	}
+	return secret, nil
+}
+
+func (a *accessAmender) amendTokenSecret(ctx context.Context, kv *mvccpb.KeyValue, newUIDs map[string]types.UID) error {
+	secret, err := a.readTokenSecret(ctx, kv)
+	if err != nil || secret == nil || a.deletedNamespaces[secret.Namespace] {
 		return err
 	}
-	secret := &corev1.Secret{}
-	if a.decode(ctx, corev1.Resource("secrets"), &mvccpb.KeyValue{Key: kv.Key, Value: plain}, secret) != nil {
-		return errDamagedObject
+	var latest *corev1.Secret
+	if current := getKey(a.replaced, string(kv.Key)); current != nil {
+		latest, err = a.readTokenSecret(ctx, current) // After an error, it counts as deleted.
 	}
-	if secret.Type != corev1.SecretTypeServiceAccountToken {
-		return nil
-	}
-	account := secret.Annotations[corev1.ServiceAccountNameKey]
-	if uid, changed := newUIDs[secret.Namespace+"/"+account]; changed {
+	exists := latest != nil && latest.DeletionTimestamp == nil
+	name, account := secret.Namespace+"/"+secret.Name, secret.Annotations[corev1.ServiceAccountNameKey]
+	description := "Secret " + name + ": a token of the ServiceAccount " + account
+	token := secret.Data[corev1.ServiceAccountTokenKey]
+	switch uid, hasNewUID := newUIDs[secret.Namespace+"/"+account]; {
+	case exists && (latest.UID != secret.UID || len(token) > 0 && !bytes.Equal(token, latest.Data[corev1.ServiceAccountTokenKey])):
+		a.changes.Withheld = append(a.changes.Withheld, description+", which was replaced. The current one stays")
+		latest.OwnerReferences = secret.OwnerReferences // Its owners may be newer than the snapshot.
+		return a.keys.putObject(ctx, a.restored, string(kv.Key), latest)
+	case hasNewUID:
 		secret.Annotations[corev1.ServiceAccountUIDKey] = string(uid)
 		delete(secret.Data, corev1.ServiceAccountTokenKey) // The controller issues a new one.
-		return a.keys.putObject(ctx, a.restored, string(kv.Key), secret)
-	}
-	if hasKey(a.replaced, string(kv.Key)) || a.deletedNamespaces[secret.Namespace] {
+		return errors.Join(err, a.keys.putObject(ctx, a.restored, string(kv.Key), secret))
+	case exists:
 		return nil
-	}
-	description := "Secret " + secret.Namespace + "/" + secret.Name + ": a token of the ServiceAccount " + account
-	if a.restoredAccounts[serviceaccount.MakeUsername(secret.Namespace, account)] {
+	case a.usedSecrets[name]:
 		a.changes.Needed = append(a.changes.Needed, description)
-		return nil
+		return err
 	}
 	a.changes.Withheld = append(a.changes.Withheld, description)
-	return deleteKey(a.restored, kv.Key)
+	return errors.Join(err, deleteKey(a.restored, kv.Key))
 }
