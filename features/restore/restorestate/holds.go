@@ -27,6 +27,8 @@ type Holds struct {
 	Versions []string
 	// KeptPods have no controller, and stay as they are instead of returning to the snapshot.
 	KeptPods []string
+	// LostPods have no controller, and do not return because a pod of the same name is still stopping.
+	LostPods []string
 }
 
 // HoldPods keeps pods from starting while another may still write to their volume, and from running an image on a
@@ -88,6 +90,9 @@ func (h *podHolder) amendNamespace(ctx context.Context, kv *mvccpb.KeyValue, nam
 			settled[name], h.result.KeptPods = true, append(h.result.KeptPods, pod.Namespace+"/"+name)
 			errs = append(errs, copyIfMissing(h.restored, h.replaced, nodePrefix+pod.Spec.NodeName), put(h.restored, pod.kv.Key, pod.kv.Value))
 		case len(shared) > 0:
+			if before.Pod != nil && metav1.GetControllerOf(before) == nil && before.DeletionTimestamp == nil {
+				h.result.LostPods = append(h.result.LostPods, pod.Namespace+"/"+name)
+			}
 			settled[name], stopping, holds = true, append(stopping, pod), append(holds, restorehold.Hold{Volumes: shared})
 		}
 	}
@@ -166,12 +171,21 @@ func (h *podHolder) holdPod(ctx context.Context, pod storedPod) error {
 		return nil
 	case isBound && hasTemplate(pod.Pod): // Its replacement gets the gate.
 		return deleteKey(h.restored, pod.kv.Key)
-	case isBound:
+	case isBound && (metav1.GetControllerOf(pod) == nil || authorSetNodeName(pod.Pod)):
 		unbindForSameNode(pod.Pod)
+	case isBound:
+		unbind(pod.Pod)
 	}
 	pod.Spec.SchedulingGates = append(pod.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: restorehold.Gate})
 	metav1.SetMetaDataLabel(&pod.ObjectMeta, restorehold.Gate, "true")
 	return h.putObject(ctx, h.restored, podResource, pod.kv, pod.Pod)
+}
+
+// authorSetNodeName reports whether a pod has bypassed the scheduler, whose bindings have no field manager.
+func authorSetNodeName(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.ManagedFields, func(e metav1.ManagedFieldsEntry) bool {
+		return e.FieldsV1 != nil && strings.Contains(e.FieldsV1.GetRawString(), `"f:nodeName"`)
+	})
 }
 
 // unbindForSameNode makes a pod wait for the scheduler, which can only return it to its node. Its author may have chosen

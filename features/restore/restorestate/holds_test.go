@@ -131,6 +131,9 @@ func TestProperty_HoldPods_NoSecondWriterAndNoOlderVersion(t *testing.T) {
 			if restorehold.IsGated(pod) && pod.Spec.NodeName != "" {
 				rt.Fatalf("the pod %s has a node and a gate, which the API refuses", pod.UID)
 			}
+			if kind != "" && pod.Spec.Affinity != nil {
+				rt.Fatalf("the pod %s of a controller is pinned to its node", pod.UID)
+			}
 		}
 		if kind == "" && oldUID != "" && (len(pods) != 1 || pods[0].DeletionTimestamp != nil) {
 			rt.Fatalf("got %v, want the pod without a controller to survive", pods)
@@ -158,5 +161,66 @@ func TestHoldPods_SecondRestoreKeepsTheVersionHold(t *testing.T) {
 		if len(holds) != 1 || fmt.Sprint(holds[0].Outdated) != "[db:1]" || len(pods) != wantPods {
 			t.Errorf("a snapshot with %s: got %+v and %d pods, want only db:1 held, and %d pods", image, holds, len(pods), wantPods)
 		}
+	}
+}
+
+func TestHoldPods_NoVersionHoldForAnImageThatNeverStarted(t *testing.T) {
+	waiting := func(reason, id string) corev1.ContainerStatus {
+		return corev1.ContainerStatus{Name: "db", ContainerID: id, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}}
+	}
+	for name, c := range map[string]struct {
+		status      corev1.ContainerStatus
+		isRolledOut bool
+		wantHolds   int
+	}{
+		"cannot be pulled":         {waiting("ImagePullBackOff", ""), false, 0},
+		"is being created":         {waiting("ContainerCreating", ""), false, 1},
+		"has run before":           {waiting("ImagePullBackOff", "containerd://1"), false, 1},
+		"after a complete rollout": {waiting("ImagePullBackOff", ""), true, 1},
+	} {
+		for _, kind := range []string{"StatefulSet", "ReplicaSet"} {
+			state := func(image string, revision int, progress string) *store.Store {
+				o := objects{}
+				o.bind("data-db-0", "claim", "pv")
+				o.addWorkload(kind, image, "n1", writerSpec(claimSource("data-db-0"), image, "metrics:1")).Status.ContainerStatuses = []corev1.ContainerStatus{c.status}
+				if d, ok := o["/registry/deployments/shop/db"].(*appsv1.Deployment); ok {
+					d.Annotations, d.Status.Conditions = map[string]string{"deployment.kubernetes.io/revision": fmt.Sprint(revision)}, []appsv1.DeploymentCondition{{Reason: progress}}
+				} else if revision > 1 && c.isRolledOut {
+					o["/registry/statefulsets/shop/db"].(*appsv1.StatefulSet).Status.CurrentRevision = image
+				}
+				return o.store(t)
+			}
+			progress := map[bool]string{true: "NewReplicaSetAvailable", false: "ReplicaSetUpdated"}
+			result, err := HoldPods(t.Context(), state("db:1", 1, progress[true]), state("db:2", 2, progress[c.isRolledOut]), "", time.Now())
+			if err != nil || len(result.Versions) != c.wantHolds {
+				t.Errorf("%s, %s: got %q, %v, want %d holds", kind, name, result.Versions, err, c.wantHolds)
+			}
+		}
+	}
+}
+
+func TestHoldPods_NamesABarePodThatGivesWayToAStoppingOne(t *testing.T) {
+	old, spec := objects{}, writerSpec(claimSource("data"), "db:1", "metrics:1")
+	old.bind("data", "claim", "pv")
+	current := maps.Clone(old)
+	old.addWorkload("", "first", "n1", spec)
+	current.addWorkload("", "first", "n1", spec).DeletionTimestamp = new(metav1.Now())
+	if result, err := HoldPods(t.Context(), old.store(t), current.store(t), "", time.Now()); err != nil || !slices.Equal(result.LostPods, []string{"shop/db-0"}) {
+		t.Errorf("got %+v, %v, want the pod named as lost", result, err)
+	}
+}
+
+func TestHoldPods_KeepsTheNodeThatAnOperatorChose(t *testing.T) {
+	old := objects{}
+	old.bind("data", "claim", "pv")
+	current := maps.Clone(old)
+	old.addWorkload("Cluster", "first", "n1", writerSpec(claimSource("data"), "db:1", "metrics:1")).ManagedFields = []metav1.ManagedFieldsEntry{
+		{FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:nodeName":{}}}`)},
+	}
+	current.addWorkload("Cluster", "second", "", writerSpec(claimSource("data"), "db:2", "metrics:1"))
+	restored := old.store(t)
+	_, err := HoldPods(t.Context(), restored, current.store(t), "", time.Now())
+	if _, pods := holdsAndPods(t, restored); err != nil || len(pods) != 1 || pods[0].Spec.Affinity == nil {
+		t.Errorf("got %v, %v, want one pod that can only return to its node", pods, err)
 	}
 }

@@ -5,7 +5,10 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/strategicpatch"
 
+	"github.com/tripod-cluster/tripod/features/restore/restorestate"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -23,5 +26,13 @@ func TestState_IsIncompleteIfAnObjectCannotBeChecked(t *testing.T) {
 		if got := State(t.Context(), restored, nil, "", out); got != want || strings.Contains(out.String(), "Warning") == want {
 			t.Errorf("%s: got %v and the output %q, want %v", key, got, out, want)
 		}
+	}
+}
+
+func TestUngatePatch_LeavesOtherGates(t *testing.T) {
+	const pod = `{"spec":{"schedulingGates":[{"name":"` + restorestate.SuspendedLabel + `"},{"name":"other"}]}}`
+	got, err := strategicpatch.StrategicMergePatch([]byte(pod), []byte(ungatePatch), corev1.Pod{})
+	if want := `{"spec":{"schedulingGates":[{"name":"other"}]}}`; err != nil || string(got) != want {
+		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
 }

@@ -14,12 +14,15 @@ import (
 // maxListedNames keeps the rest of a restore's output on the screen.
 const maxListedNames = 20
 
+// ungatePatch removes only the gate of PreventReruns, because the pod may also wait for its volume.
+const ungatePatch = `{"spec":{"schedulingGates":[{"name":"` + restorestate.SuspendedLabel + `","$patch":"delete"}]}}`
+
 // preventReruns keeps Jobs, CronJobs and unscheduled pods from repeating their work, and names those that need a decision.
 func preventReruns(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) (complete bool) {
 	held, err := restorestate.PreventReruns(ctx, restored, replaced, encryptionConfig, time.Now())
 	printSection(out, "Some work is held back, because it may have been done after the snapshot",
 		formatNameList("These Jobs are suspended. Delete each, or run\n  `kubectl -n NAMESPACE patch job NAME -p '{\"spec\":{\"suspend\":false}}'`", held.SuspendedJobs),
-		formatNameList("These pods are not scheduled. Delete each, or run\n  `kubectl -n NAMESPACE patch pod NAME -p '{\"spec\":{\"schedulingGates\":null}}'`", held.GatedPods),
+		formatNameList("These pods are not scheduled. Delete each, or run\n  `kubectl -n NAMESPACE patch pod NAME -p '"+ungatePatch+"'`", held.GatedPods),
 		formatNameList("These runs of CronJobs are not restored", held.OmittedJobs))
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some Jobs or pods could not be checked and may run again, such as %s\n", firstError(err))

@@ -34,7 +34,8 @@ func holdPods(ctx context.Context, restored, replaced *store.Store, encryptionCo
 		formatNameList("These images do not run on volumes that a newer version has had. Apply that version again. If the older one\n"+
 			"  can use the data, run the command", holds.Versions))
 	printSection(out, "Some pods do not return to the snapshot",
-		formatNameList("These have no controller, and keep writing to their volumes", holds.KeptPods))
+		formatNameList("These have no controller, and keep writing to their volumes", holds.KeptPods),
+		formatNameList("These have no controller, and are still being deleted. When they are gone, create them again", holds.LostPods))
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked, and may write beside another pod or to newer data, such as %s\n", firstError(err))
 	}
