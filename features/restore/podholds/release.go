@@ -20,37 +20,64 @@ import (
 // outdated cache may gate another pod.
 const lingerTime = time.Minute
 
+// maxVisitInterval limits how long a pod waits for its release. A visit lists all pods of a namespace, and a hold can
+// last for months.
+const maxVisitInterval = 30 * time.Second
+
 // releaser is the state of one leadership term.
 type releaser struct {
-	// lastActive says when each namespace last had a hold or a held pod. It is nil before the first search for pods.
-	lastActive map[string]time.Time
+	// active has the namespaces with holds or held pods. It is nil before the first search for pods.
+	active map[string]*activeNamespace
+}
+
+type activeNamespace struct {
+	holds []restorehold.Hold
+	// changed is when the holds last changed, and visited when syncNamespace last succeeded since.
+	changed, visited time.Time
+}
+
+// isDue makes visits rarer while the holds stay the same.
+func (n *activeNamespace) isDue() bool {
+	return time.Since(n.visited) >= min(time.Since(n.changed)/30, maxVisitInterval)
 }
 
 // sync makes no request in a cluster without holds, except the first time.
 func (r *releaser) sync(ctx context.Context, client kubernetes.Interface, cached []*corev1.Namespace) error {
-	if r.lastActive == nil {
+	if r.active == nil {
 		held, err := client.CoreV1().Pods("").List(ctx, metav1.ListOptions{LabelSelector: restorehold.Gate})
 		if err != nil {
 			return fmt.Errorf("list the held pods: %w", err)
 		}
-		r.lastActive = map[string]time.Time{}
+		r.active = map[string]*activeNamespace{}
 		for i := range held.Items {
-			r.lastActive[held.Items[i].Namespace] = time.Now()
+			r.active[held.Items[i].Namespace] = &activeNamespace{changed: time.Now()}
 		}
 	}
+	holdsByName := map[string][]restorehold.Hold{}
 	for _, namespace := range cached {
-		if len(restorehold.Of(namespace)) > 0 {
-			r.lastActive[namespace.Name] = time.Now()
+		if holds := restorehold.Of(namespace); len(holds) > 0 {
+			holdsByName[namespace.Name] = holds
+			if r.active[namespace.Name] == nil {
+				r.active[namespace.Name] = &activeNamespace{}
+			}
 		}
 	}
 	var errs []error
-	for name, active := range r.lastActive {
+	for name, n := range r.active {
+		if !reflect.DeepEqual(n.holds, holdsByName[name]) {
+			*n = activeNamespace{holds: holdsByName[name], changed: time.Now()}
+		}
+		if !n.isDue() {
+			continue
+		}
 		switch err := syncNamespace(ctx, client, name); {
 		case apierrors.IsConflict(err): // The next pass reads the object again.
 		case err != nil:
 			errs = append(errs, fmt.Errorf("namespace %s: %w", name, err))
-		case time.Since(active) > lingerTime:
-			delete(r.lastActive, name)
+		case len(n.holds) == 0 && time.Since(n.changed) > lingerTime:
+			delete(r.active, name)
+		default:
+			n.visited = time.Now()
 		}
 	}
 	return errors.Join(errs...)

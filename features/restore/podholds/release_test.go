@@ -2,6 +2,7 @@ package podholds
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -126,4 +127,40 @@ func TestSync_ReplacesTheHeldPodOfAnUpdatedStatefulSet(t *testing.T) {
 			t.Errorf("%s: got %v, want the pod deleted: %t", name, err, c.wantDeleted)
 		}
 	}
+}
+
+func TestSync_VisitsALastingHoldRarelyButNoticesItsEndAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, _ := syncOnce(t, []restorehold.Hold{versionHold}, writerPod("held", "a", "db:1", restorehold.Gate))
+		namespace, err := client.CoreV1().Namespaces().Get(t.Context(), "shop", metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &releaser{}
+		requestsDuring := func(d time.Duration) int {
+			client.ClearActions()
+			for range d / syncInterval {
+				time.Sleep(syncInterval)
+				if err := r.sync(t.Context(), client, []*corev1.Namespace{namespace}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return len(client.Actions())
+		}
+		requestsDuring(time.Hour)
+		if got := requestsDuring(time.Minute); got != 4 {
+			t.Errorf("got %d requests in a minute, want two visits with two each", got)
+		}
+		if err := storeHolds(t.Context(), client, namespace, nil); err != nil {
+			t.Fatal(err)
+		}
+		requestsDuring(syncInterval)
+		if pod, err := client.CoreV1().Pods("shop").Get(t.Context(), "held", metav1.GetOptions{}); err != nil || restorehold.IsGated(pod) {
+			t.Errorf("got %v, %v, want the pod released", pod, err)
+		}
+		requestsDuring(2 * lingerTime)
+		if got := requestsDuring(time.Minute); got != 0 {
+			t.Errorf("got %d requests without a hold, want none", got)
+		}
+	})
 }

@@ -2,7 +2,6 @@ package podholds
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,26 +12,44 @@ import (
 	"github.com/tripod-cluster/tripod/api/restorehold"
 )
 
-// heldPodWarnings has a warning for each version hold that keeps a pod from starting. It may last until the operator acts.
+// stopMargin is how long after its deletion time a node may take to report that a pod has stopped.
+const stopMargin = 30 * time.Second
+
+// heldPodWarnings has a warning for each wait that may last until the operator acts.
 func heldPodWarnings(ctx context.Context, client kubernetes.Interface, namespaces []*corev1.Namespace) (warnings []health.Warning, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for _, namespace := range namespaces {
-		holds := slices.DeleteFunc(restorehold.Of(namespace), func(h restorehold.Hold) bool { return !h.IsVersionHold() })
-		if len(holds) == 0 {
-			continue
-		}
-		pods, err := client.CoreV1().Pods(namespace.Name).List(ctx, metav1.ListOptions{LabelSelector: restorehold.Gate, ResourceVersion: "0"})
-		if err != nil {
-			return nil, err
-		}
-		for _, hold := range holds {
-			i := slices.IndexFunc(pods.Items, func(pod corev1.Pod) bool { return restorehold.IsGated(&pod) && len(hold.Matches(&pod.Spec)) > 0 })
-			if i >= 0 {
-				warning := health.Newf(health.RestoreHeldPods, "", "namespace %s waits for %s", namespace.Name, health.Printable(hold.Explain(&pods.Items[i], nil)[0]))
+		for _, hold := range restorehold.Of(namespace) {
+			label := restorehold.StoppingLabel
+			if hold.IsVersionHold() {
+				label = restorehold.Gate
+			}
+			pods, err := client.CoreV1().Pods(namespace.Name).List(ctx, metav1.ListOptions{LabelSelector: label, ResourceVersion: "0"})
+			if err != nil {
+				return nil, err
+			}
+			if wait := lastingWait(hold, pods.Items); wait != "" {
+				warning := health.Newf(health.RestoreHeldPods, "", "namespace %s waits for %s", namespace.Name, health.Printable(wait))
 				warnings = append(warnings, warning.WithSubject(namespace.Name+" "+hold.Key()))
 			}
 		}
 	}
 	return warnings, nil
+}
+
+// lastingWait explains the first pod that a version hold keeps from starting, or the first writer that should have
+// stopped by now. It returns "" if there is none.
+func lastingWait(hold restorehold.Hold, pods []corev1.Pod) string {
+	for i := range pods {
+		pod := &pods[i]
+		switch writes := hold.Matches(&pod.Spec); {
+		case len(writes) == 0:
+		case hold.IsVersionHold() && restorehold.IsGated(pod):
+			return hold.Explain(pod, nil)[0]
+		case !hold.IsVersionHold() && pod.DeletionTimestamp != nil && time.Since(pod.DeletionTimestamp.Time) > stopMargin:
+			return restorehold.ExplainStopping(pod, writes[0].Volume)
+		}
+	}
+	return ""
 }
