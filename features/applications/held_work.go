@@ -100,7 +100,7 @@ func isHeld(live *unstructured.Unstructured) bool {
 }
 
 func heldWorkAdvice(live *unstructured.Unstructured) string {
-	kind, patch := "pod", `{"spec":{"schedulingGates":null}}`
+	kind, patch := "pod", `{"spec":{"schedulingGates":[{"name":"`+SuspendedLabel+`","$patch":"delete"}]}}`
 	if isJob(refOf(live)) {
 		kind, patch = "job", `{"spec":{"suspend":false}}`
 	}

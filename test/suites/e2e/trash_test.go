@@ -75,7 +75,7 @@ cp /etc/noded/noded.yaml /root/noded.yaml
 cat >/etc/noded/noded.yaml <<END
 stateDir: /small/noded
 taints: ["small=yes:NoSchedule"]
-evictionHard: {nodefs.available: 10%, imagefs.available: 50Mi}
+evictionHard: {nodefs.available: 70Mi, imagefs.available: 50Mi}
 END
 cp /srv/images/client.tar /var/lib/noded/images/
 `
@@ -105,7 +105,7 @@ func TestTrash_GivesItsSpaceToVolumesAndPods(t *testing.T) {
 	fill := func(name string) {
 		t.Helper()
 		manifest(t, ns, "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: "+name+"}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 130Mi}}}}")
-		run(name, "persistentVolumeClaim: {claimName: "+name+"}", "dd if=/dev/urandom of=/v/data bs=1M count=110")
+		run(name, "persistentVolumeClaim: {claimName: "+name+"}", "dd if=/dev/urandom of=/v/data bs=1M count=85 || exit")
 	}
 	expectTrash := func(want string) {
 		t.Helper()
@@ -116,17 +116,17 @@ func TestTrash_GivesItsSpaceToVolumesAndPods(t *testing.T) {
 			return nil
 		})
 	}
-	for i, name := range []string{"a", "b", "c"} {
+	for i, name := range []string{"a", "b", "c", "d"} {
 		fill(name)
 		kubectl(t, "-n", ns, "delete", "pod/"+name, "pvc/"+name, "--timeout=2m")
-		expectTrash("a b c"[:2*i+1])
+		expectTrash("a b c d"[:2*i+1]) // The fourth volume fits once the others have released their unwritten blocks.
 	}
-	fill("d")
-	expectTrash("b c")
+	fill("e")
+	expectTrash("b c d")
 
 	// The pod writes more than is free, slowly enough for the node to notice.
-	run("scratch", "emptyDir: {}", "for i in $(seq 40); do dd if=/dev/zero of=/v/$i bs=1M count=4 || exit; sleep 0.8; done")
-	expectTrash("c")
+	run("scratch", "emptyDir: {}", "for i in $(seq 30); do dd if=/dev/zero of=/v/$i bs=1M count=4 || exit; sleep 1; done")
+	expectTrash("c d")
 	if got := kubectl(t, "-n", ns, "get", "pods", "-o", "jsonpath={..phase} {..restartCount}"); got != "Running Running 0 0" {
 		t.Errorf("got the pods %q, want both running without a restart", got)
 	}
