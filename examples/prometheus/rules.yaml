@@ -641,8 +641,8 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: "Restored pods are older than their data."
-      description: "Apply the newer version again. If the older one can use the data, run the command that `controld why pod NAME` prints. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      summary: "Pods wait for their volumes after a restore."
+      description: "Apply the newer version again, or check the node of the pod that does not stop. `controld why pod NAME` prints the command that ends the wait. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodRevokedKeyTrusted
     expr: max by (code, node) (tripod_health_warnings{code="revoked-key-trusted"}) > 0
     for: 15m
