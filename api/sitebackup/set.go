@@ -128,7 +128,7 @@ type SetInfo struct {
 }
 
 // TakeOverAdvice is the step after which inherited sets expire and can be deleted.
-const TakeOverAdvice = "if the cluster that wrote the inherited sets is gone for good, run `controld backup init --recovery-key FILE --take-over`"
+const TakeOverAdvice = "if the cluster that wrote the inherited sets is permanently gone, run `controld backup init --recovery-key FILE --take-over`"
 
 // CheckDeletable returns an error if the set is protected from retention and from `controld backup delete`.
 func (s SetInfo) CheckDeletable() error {

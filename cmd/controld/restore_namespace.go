@@ -55,7 +55,7 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) erro
 	if err != nil {
 		return err
 	}
-	if !r.skipTrash && live.LacksClaimsOf(saved) {
+	if !r.skipTrash && live.LacksVolumesOf(saved) {
 		if live, err = readWithTrash(c.Context(), cluster, saved, r.source.namespace); err != nil {
 			return err
 		}

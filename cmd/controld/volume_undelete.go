@@ -158,11 +158,26 @@ func (u undeletion) findVolume(ctx context.Context) (trashapi.Volume, error) {
 	if _, isAmbiguous := errors.AsType[*ambiguousVolumeError](err); isAmbiguous {
 		return v, fmt.Errorf("add --volume, because %w", err)
 	}
-	if err == nil && len(listing.Unread) > 0 {
+	if err != nil {
+		return v, u.explainExistingClaim(ctx, err)
+	}
+	if len(listing.Unread) > 0 {
 		return v, fmt.Errorf("PVC %s may have had another volume than %s on %s, because %s. If that is the right one, add --volume %[2]s",
 			u.key(), v.Name(), v.Location, describeUnread(listing))
 	}
-	return v, err
+	return v, nil
+}
+
+// explainExistingClaim replaces the error of a search if the PVC has not been deleted.
+func (u undeletion) explainExistingClaim(ctx context.Context, searchErr error) error {
+	claim, err := u.client.CoreV1().PersistentVolumeClaims(u.namespace).Get(ctx, u.claim, metav1.GetOptions{})
+	switch {
+	case err != nil || claim.Status.Phase != corev1.ClaimBound:
+		return searchErr
+	case claim.DeletionTimestamp != nil:
+		return fmt.Errorf("PVC %s is still being deleted, and has its data: stop its pods, wait until it is gone, and repeat this command", u.key())
+	}
+	return fmt.Errorf("PVC %s exists and is bound to its volume %s; %w", u.key(), claim.Spec.VolumeName, searchErr)
 }
 
 func (u undeletion) key() string { return u.namespace + "/" + u.claim }

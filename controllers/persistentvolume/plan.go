@@ -117,7 +117,7 @@ func decideNamed(claim *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume
 	pending := claimStep{phase: corev1.ClaimPending}
 	switch {
 	case v == nil:
-		pending.waits = fmt.Sprintf("volume %s, which does not exist", claim.Spec.VolumeName)
+		pending.waits = fmt.Sprintf("volume %s, which has no PersistentVolume: create that, or if `controld volume trash` lists the volume, run `controld volume undelete`", claim.Spec.VolumeName)
 	case v.Spec.ClaimRef == nil:
 		if why := mismatch(v, claim); why != "" {
 			pending.notice = &notice{corev1.EventTypeWarning, "VolumeMismatch", fmt.Sprintf("Cannot bind to requested volume %q: %s", v.Name, why)}

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,9 +12,26 @@ import (
 	"github.com/tripod-cluster/tripod/features/disks/trashapi"
 )
 
-// LacksClaimsOf reports whether a restore of saved may create a PVC in this live state.
-func (s *State) LacksClaimsOf(saved *State) bool {
-	return slices.ContainsFunc(saved.ofKind(kindClaim), func(claim *object) bool { return s.objects[refOf(claim)] == nil })
+// LacksVolumesOf reports whether a saved PVC is missing from this live state, or has lost its volume.
+func (s *State) LacksVolumesOf(saved *State) bool {
+	return slices.ContainsFunc(saved.ofKind(kindClaim), func(claim *object) bool {
+		live := s.objects[refOf(claim)]
+		return live == nil || volumeName(claim) != "" && volumeName(live) != volumeName(claim)
+	})
+}
+
+// describeDeletedVolume says where the data is of an existing PVC's earlier volume, whose PV is gone.
+func (s *State) describeDeletedVolume(claim, name string) string {
+	for _, v := range s.trashedVolumesOf(claim, nil) {
+		if v.PersistentVolume == name || v.Name() == name {
+			return fmt.Sprintf("which is in the trash: to return to it, scale the PVC's workload to zero, delete the PVC, and run "+
+				"`controld volume undelete %s -n %s --volume %s`", claim, s.namespace, v.Name())
+		}
+	}
+	if s.trash == nil || len(s.trash.Unread) > 0 {
+		return "which was deleted: `controld volume trash` shows whether its data still exists"
+	}
+	return "which does not exist any more"
 }
 
 // UseTrash lets a plan take volumes from the trash. The listing must be newer than this live state, so that a volume

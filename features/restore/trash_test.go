@@ -100,3 +100,25 @@ func TestUseBackup_PrefersVolumeThatWaitsForDeletion(t *testing.T) {
 		}
 	}
 }
+
+// A new apply of the manifests has given the PVC an empty volume before the restore.
+func TestNewPlan_SaysWhereTheEarlierVolumeIs(t *testing.T) {
+	for want, listing := range map[string]trashapi.Listing{
+		"controld volume undelete data -n shop --volume pv1": {Volumes: []trashapi.Volume{trashedVolume("a", "pv1", "shop/data")}},
+		"controld volume trash":                              {Unread: map[string]string{"a": "not ready"}},
+		"does not exist any more":                            {},
+	} {
+		saved, live := stateOf(t, shop, boundClaim, savedLocalVolume), stateOf(t, shop, strings.Replace(boundClaim, "pv1", "pv2", 1))
+		if !live.LacksVolumesOf(saved) {
+			t.Fatal("the restore would not read the trash")
+		}
+		live.UseTrash(listing)
+		plan, err := NewPlan(saved, live, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := plan.step(Ref{kindClaim, "data"}).Warning; !strings.Contains(got, want) {
+			t.Errorf("got the warning %q, want %q in it", got, want)
+		}
+	}
+}

@@ -65,6 +65,7 @@ func (s *Step) planVolume(saved, live *State) {
 		s.warnOfOtherVolumes(others)
 	case len(others) > 0: // The PVC got this volume after the snapshot.
 		s.bindTo(others[0], others[1:])
+		s.warnOfTrashedVolumes(trashed)
 		if name != "" {
 			s.warn("its volume in the snapshot, %s, is no longer available", name)
 		}
@@ -99,7 +100,7 @@ func (s *State) describeReplacedVolume(claim, name string) string {
 	prefix := "it no longer uses volume " + name
 	switch volume := s.volumes[name]; {
 	case volume == nil || volume.DeletionTimestamp != nil:
-		return prefix + ", which does not exist any more"
+		return prefix + ", " + s.describeDeletedVolume(claim, name)
 	case !isFreeFor(volume, s.namespace, claim):
 		return fmt.Sprintf("%s, which now belongs to PVC %s/%s", prefix, volume.Spec.ClaimRef.Namespace, volume.Spec.ClaimRef.Name)
 	}

@@ -31,7 +31,7 @@ func (i Installer) Remove(ctx context.Context, noHooks bool) error {
 	case apiErr != nil:
 		return i.refuse(fmt.Errorf("this peer is not serving: %w", apiErr))
 	case i.find(all).Name == "" && !hadFiles:
-		fmt.Fprintf(i.Out, "the cluster has no application %s\n", i.Name)
+		fmt.Fprintf(i.Out, "the cluster has no application %s: `controld applications` lists their names\n", i.Name)
 		return nil
 	case !hadFiles && !isBeingRemoved(i.find(all)):
 		if err := i.checkNothingIsBroken(ctx); err != nil {

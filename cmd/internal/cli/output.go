@@ -46,7 +46,7 @@ func validateOutput(c *cobra.Command) error {
 		return fmt.Errorf("-o %s is not known: use -o %s", value, strings.Join(formats, " or -o "))
 	}
 	if slices.Contains(annotations[fileAnnotation], value) {
-		return fmt.Errorf("-o names a file in this command, not a format: omit it for standard output, or use -o ./%s", value)
+		return fmt.Errorf("-o names a file in this command, not a format: omit it, or use -o ./%s", value)
 	}
 	return nil
 }
