@@ -164,36 +164,21 @@ func TestHoldPods_SecondRestoreKeepsTheVersionHold(t *testing.T) {
 	}
 }
 
-func TestHoldPods_NoVersionHoldForAnImageThatNeverStarted(t *testing.T) {
-	waiting := func(reason, id string) corev1.ContainerStatus {
-		return corev1.ContainerStatus{Name: "db", ContainerID: id, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}}
-	}
-	for name, c := range map[string]struct {
-		status      corev1.ContainerStatus
-		isRolledOut bool
-		wantHolds   int
-	}{
-		"cannot be pulled":         {waiting("ImagePullBackOff", ""), false, 0},
-		"is being created":         {waiting("ContainerCreating", ""), false, 1},
-		"has run before":           {waiting("ImagePullBackOff", "containerd://1"), false, 1},
-		"after a complete rollout": {waiting("ImagePullBackOff", ""), true, 1},
-	} {
-		for _, kind := range []string{"StatefulSet", "ReplicaSet"} {
-			state := func(image string, revision int, progress string) *store.Store {
+// A pod that cannot start does not prove that its image has never run: an earlier pod may have migrated the data.
+func TestHoldPods_HoldsTheVersionWhateverTheNewerPodWaitsFor(t *testing.T) {
+	for _, reason := range []string{"ImagePullBackOff", "CreateContainerConfigError", "ContainerCreating", "CrashLoopBackOff"} {
+		for _, kind := range []string{"StatefulSet", "ReplicaSet", "Cluster"} {
+			state := func(image string) *store.Store {
 				o := objects{}
 				o.bind("data-db-0", "claim", "pv")
-				o.addWorkload(kind, image, "n1", writerSpec(claimSource("data-db-0"), image, "metrics:1")).Status.ContainerStatuses = []corev1.ContainerStatus{c.status}
-				if d, ok := o["/registry/deployments/shop/db"].(*appsv1.Deployment); ok {
-					d.Annotations, d.Status.Conditions = map[string]string{"deployment.kubernetes.io/revision": fmt.Sprint(revision)}, []appsv1.DeploymentCondition{{Reason: progress}}
-				} else if revision > 1 && c.isRolledOut {
-					o["/registry/statefulsets/shop/db"].(*appsv1.StatefulSet).Status.CurrentRevision = image
+				o.addWorkload(kind, image, "n1", writerSpec(claimSource("data-db-0"), image, "metrics:1")).Status.ContainerStatuses = []corev1.ContainerStatus{
+					{Name: "db", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
 				}
 				return o.store(t)
 			}
-			progress := map[bool]string{true: "NewReplicaSetAvailable", false: "ReplicaSetUpdated"}
-			result, err := HoldPods(t.Context(), state("db:1", 1, progress[true]), state("db:2", 2, progress[c.isRolledOut]), "", time.Now())
-			if err != nil || len(result.Versions) != c.wantHolds {
-				t.Errorf("%s, %s: got %q, %v, want %d holds", kind, name, result.Versions, err, c.wantHolds)
+			result, err := HoldPods(t.Context(), state("db:1"), state("db:2"), "", time.Now())
+			if err != nil || len(result.Versions) != 1 {
+				t.Errorf("%s, %s: got %q, %v, want one hold", kind, reason, result.Versions, err)
 			}
 		}
 	}

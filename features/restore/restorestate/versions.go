@@ -20,36 +20,6 @@ type volumeUsers struct {
 	pods map[string]storedPod
 	// running has the writes of the pods that have a node, and planned those of other pods and of templates, by volume.
 	running, planned map[string][]restorehold.Write
-	// hasStarted is true for an image that has run in any pod, and false for one that has only failed to start.
-	hasStarted map[string]bool
-	// rollouts has the podTemplate.rollout of each volume's workloads.
-	rollouts map[string]string
-}
-
-// startFailures are the reasons for which a container waits that cannot be created.
-var startFailures = []string{"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"}
-
-// noteStarts adds the containers of a pod to hasStarted. One that is merely being created proves nothing.
-func (u volumeUsers) noteStarts(pod *corev1.Pod) {
-	statuses := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
-	isStuck := slices.ContainsFunc(statuses, func(s corev1.ContainerStatus) bool {
-		return s.State.Waiting != nil && slices.Contains(startFailures, s.State.Waiting.Reason)
-	})
-	for _, w := range restorehold.Writes(&pod.Spec) {
-		hasRun := slices.ContainsFunc(statuses, func(s corev1.ContainerStatus) bool {
-			return s.Name == w.Container && (s.State.Waiting == nil || s.ContainerID != "" || s.LastTerminationState.Terminated != nil)
-		})
-		if hasRun || isStuck {
-			u.hasStarted[w.Image] = u.hasStarted[w.Image] || hasRun
-		}
-	}
-}
-
-// isFailedUpgrade reports whether a write of u has never happened. After a complete rollout since old, the same image
-// or one in between has had the volume.
-func (u volumeUsers) isFailedUpgrade(old volumeUsers, w restorehold.Write) bool {
-	started, isKnown := u.hasStarted[w.Image]
-	return isKnown && !started && u.rollouts[w.Volume] == old.rollouts[w.Volume]
 }
 
 // readVolumeUsers returns the users of volumes by namespace. It continues after errors.
@@ -57,10 +27,7 @@ func (c *storageCodec) readVolumeUsers(ctx context.Context, s *store.Store) (map
 	all := map[string]volumeUsers{}
 	add := func(namespace string, writes []restorehold.Write, isRunning bool) {
 		if all[namespace].pods == nil {
-			all[namespace] = volumeUsers{
-				pods: map[string]storedPod{}, running: map[string][]restorehold.Write{}, planned: map[string][]restorehold.Write{},
-				hasStarted: map[string]bool{}, rollouts: map[string]string{},
-			}
+			all[namespace] = volumeUsers{map[string]storedPod{}, map[string][]restorehold.Write{}, map[string][]restorehold.Write{}}
 		}
 		byVolume := all[namespace].planned
 		if isRunning {
@@ -76,7 +43,6 @@ func (c *storageCodec) readVolumeUsers(ctx context.Context, s *store.Store) (map
 		if writes := restorehold.Writes(&pod.Spec); len(writes) > 0 && !podFinished(pod) {
 			add(pod.Namespace, writes, pod.Spec.NodeName != "")
 			all[pod.Namespace].pods[pod.Name] = storedPod{pod, kv}
-			all[pod.Namespace].noteStarts(pod)
 		}
 		return nil
 	})
@@ -85,11 +51,6 @@ func (c *storageCodec) readVolumeUsers(ctx context.Context, s *store.Store) (map
 	for _, t := range templates {
 		writes, err := t.writes(s)
 		add(t.Namespace, writes, false)
-		for _, w := range writes {
-			if rollouts := all[t.Namespace].rollouts; !strings.Contains(rollouts[w.Volume], t.rollout+" ") {
-				rollouts[w.Volume] += t.rollout + " "
-			}
-		}
 		errs = append(errs, err)
 	}
 	return all, errors.Join(errs...)
@@ -136,7 +97,7 @@ func findVersionHolds(old, latest volumeUsers, earlier []restorehold.Hold) (hold
 				wasHeld := slices.ContainsFunc(earlier, func(h restorehold.Hold) bool {
 					return slices.Contains(h.Volumes, volume) && slices.Contains(h.Outdated, w.Image)
 				})
-				return wasHeld || latest.isFailedUpgrade(old, w) || hasImage(old.lastWriters(volume), w.Image)
+				return wasHeld || hasImage(old.lastWriters(volume), w.Image)
 			})
 			for _, w := range writes {
 				i := slices.IndexFunc(newer, func(n restorehold.Write) bool {

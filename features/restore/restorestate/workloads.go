@@ -3,9 +3,7 @@ package restorestate
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strconv"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	appsv1 "k8s.io/api/apps/v1"
@@ -45,8 +43,6 @@ type podTemplate struct {
 	spec *corev1.PodSpec
 	// claimTemplates are those of a StatefulSet.
 	claimTemplates []corev1.PersistentVolumeClaim
-	// rollout identifies the last template that a Deployment or StatefulSet may have rolled out completely.
-	rollout string
 }
 
 // templateKinds are the controllers whose pods a podTemplate describes.
@@ -55,45 +51,36 @@ var templateKinds = []string{"ReplicaSet", "StatefulSet", "DaemonSet", "Job"}
 // podTemplates returns the templates of the built-in workloads that can still create pods. The ReplicaSets of a
 // Deployment and the Jobs of a CronJob are left out.
 func (c *storageCodec) podTemplates(ctx context.Context, s *store.Store) (all []podTemplate, err error) {
-	add := func(kind string, object metav1.ObjectMeta, spec *corev1.PodSpec, rollout string, claims ...corev1.PersistentVolumeClaim) error {
+	add := func(kind string, object metav1.ObjectMeta, spec *corev1.PodSpec, claims ...corev1.PersistentVolumeClaim) error {
 		owner := metav1.GetControllerOf(&object)
 		if object.DeletionTimestamp == nil && (owner == nil || owner.Kind != "Deployment" && owner.Kind != "CronJob") {
-			all = append(all, podTemplate{kind, object, spec, claims, rollout})
+			all = append(all, podTemplate{kind, object, spec, claims})
 		}
 		return nil
 	}
 	err = errors.Join(
 		forEachObject(ctx, c, s, appsv1.Resource("deployments"), func(_ *mvccpb.KeyValue, o *appsv1.Deployment) error {
-			return add("Deployment", o.ObjectMeta, &o.Spec.Template.Spec, lastRollout(o))
+			return add("Deployment", o.ObjectMeta, &o.Spec.Template.Spec)
 		}),
 		forEachObject(ctx, c, s, appsv1.Resource("replicasets"), func(_ *mvccpb.KeyValue, o *appsv1.ReplicaSet) error {
-			return add("ReplicaSet", o.ObjectMeta, &o.Spec.Template.Spec, "")
+			return add("ReplicaSet", o.ObjectMeta, &o.Spec.Template.Spec)
 		}),
 		forEachObject(ctx, c, s, appsv1.Resource("statefulsets"), func(_ *mvccpb.KeyValue, o *appsv1.StatefulSet) error {
-			return add("StatefulSet", o.ObjectMeta, &o.Spec.Template.Spec, o.Status.CurrentRevision, o.Spec.VolumeClaimTemplates...)
+			return add("StatefulSet", o.ObjectMeta, &o.Spec.Template.Spec, o.Spec.VolumeClaimTemplates...)
 		}),
 		forEachObject(ctx, c, s, appsv1.Resource("daemonsets"), func(_ *mvccpb.KeyValue, o *appsv1.DaemonSet) error {
-			return add("DaemonSet", o.ObjectMeta, &o.Spec.Template.Spec, "")
+			return add("DaemonSet", o.ObjectMeta, &o.Spec.Template.Spec)
 		}),
 		forEachObject(ctx, c, s, cronJobResource, func(_ *mvccpb.KeyValue, o *batchv1.CronJob) error {
-			return add("CronJob", o.ObjectMeta, &o.Spec.JobTemplate.Spec.Template.Spec, "")
+			return add("CronJob", o.ObjectMeta, &o.Spec.JobTemplate.Spec.Template.Spec)
 		}),
 		forEachObject(ctx, c, s, jobResource, func(_ *mvccpb.KeyValue, o *batchv1.Job) error {
 			if jobFinished(o) {
 				return nil
 			}
-			return add("Job", o.ObjectMeta, &o.Spec.Template.Spec, "")
+			return add("Job", o.ObjectMeta, &o.Spec.Template.Spec)
 		}))
 	return all, err
-}
-
-// lastRollout names the current revision of a Deployment if that has become available, and otherwise the one before.
-func lastRollout(d *appsv1.Deployment) string {
-	revision, _ := strconv.Atoi(d.Annotations["deployment.kubernetes.io/revision"]) // A new Deployment has none.
-	if !slices.ContainsFunc(d.Status.Conditions, func(c appsv1.DeploymentCondition) bool { return c.Reason == "NewReplicaSetAvailable" }) {
-		revision--
-	}
-	return fmt.Sprintf("%s/%d", d.UID, revision)
 }
 
 // hasTemplate reports whether a built-in controller recreates the pod.
