@@ -122,6 +122,12 @@ func (c Client) EraseTrashed(ctx context.Context, pool Volumes, volume string) e
 	if err != nil || !found {
 		return err
 	}
+	// The mark cannot be taken back. During an outage, each round would mark another volume and free nothing.
+	if !record.Erasing {
+		if _, err := pool.Size(ctx, volume); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCopying) {
+			return err
+		}
+	}
 	record.Erasing = true
 	if err := writeRecord(ctx, c, trashPrefix+volume, record); err != nil {
 		return err

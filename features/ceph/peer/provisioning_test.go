@@ -3,6 +3,7 @@
 package peer
 
 import (
+	"context"
 	"errors"
 	"net/netip"
 	"testing"
@@ -72,6 +73,15 @@ func testSnapshot(t *testing.T, c connection, pool string) {
 	}
 }
 
+// unreachableVolumes behaves like a file system without a metadata server.
+type unreachableVolumes struct{ ceph.Volumes }
+
+func (unreachableVolumes) Size(context.Context, string) (int64, error) {
+	return 0, context.DeadlineExceeded
+}
+
+func (unreachableVolumes) Delete(context.Context, string) error { return context.DeadlineExceeded }
+
 func testTrash(t *testing.T, c connection, pool string) {
 	ctx, name := t.Context(), "trash-"+pool
 	volumes, err := c.pool(pool)
@@ -107,6 +117,9 @@ func testTrash(t *testing.T, c connection, pool string) {
 	must(t, c.moveToTrash(ctx, pool, name, binding))
 	must(t, c.moveToTrash(ctx, pool, name, binding))
 	expect("deleted", false, true, true)
+	if err := client.EraseTrashed(ctx, unreachableVolumes{volumes}, name); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("got %v for an erasure during an outage, want its error", err)
+	}
 	must(t, client.Undelete(ctx, volumes, name))
 	must(t, client.EraseTrashed(ctx, volumes, name))
 	expect("undeleted", true, false, true)
