@@ -279,16 +279,7 @@ func (r *volumeRestore) restoreNamespace(c *cobra.Command, f *flags) error {
 }
 
 func (r *volumeRestore) dumpSnapshot(ctx context.Context, w io.Writer) error {
-	response, err := hostapi.Open(ctx, admin, sitebackup.SnapshotRoute, sitebackup.SetQuery{Set: r.set.ID})
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	_, err = io.Copy(w, response.Body)
-	if message := response.Trailer.Get(sitebackup.ErrorTrailer); message != "" {
-		return errors.New(message)
-	}
-	return err
+	return sitebackup.CopyStream(ctx, admin, sitebackup.SnapshotRoute, sitebackup.SetQuery{Set: r.set.ID}, w)
 }
 
 var errRestoreStopped = errors.New("the restore has stopped")
