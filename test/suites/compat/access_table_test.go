@@ -5,6 +5,7 @@ import (
 	"go/constant"
 	"go/token"
 	"go/types"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -45,6 +46,12 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 		anyComponent[access.PathOf(row.text)] = true
 	}
 	hasRow := func(f feature) bool { return inRouteTable[feature{f.section, access.PathOf(f.text)}] }
+	// The rows' paths are built from such a prefix. A handler for the prefix itself is found by its pattern.
+	isPrefixOfRows := func(path string) bool {
+		return strings.HasSuffix(path, "/") && slices.ContainsFunc(slices.Collect(maps.Keys(inRouteTable)), func(row feature) bool {
+			return strings.HasPrefix(row.text, path)
+		})
+	}
 	for _, p := range packages {
 		component := componentOf(p.path())
 		for _, pattern := range slices.Concat(routePatterns(p), comparedPaths(p)) {
@@ -53,7 +60,7 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 		// This finds Tripod's own paths however they are dispatched.
 		p.inspect(func(n ast.Node) {
 			if literal, ok := n.(*ast.BasicLit); ok {
-				if path := constantString(p, literal); strings.HasPrefix(path, "/tripod/v1/") && !anyComponent[path] {
+				if path := constantString(p, literal); strings.HasPrefix(path, "/tripod/v1/") && !anyComponent[path] && !isPrefixOfRows(path) {
 					inSource.add(component, "%s", path)
 				}
 			}
