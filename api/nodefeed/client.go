@@ -39,14 +39,18 @@ func FetchSettings(ctx context.Context, api rest.Interface) (Settings, error) {
 	defer cancel()
 	r := NewReceiver(slog.New(slog.DiscardHandler))
 	_, received := r.Settings()
-	ended := make(chan error, 1)
-	go func() { ended <- r.follow(ctx, api, &Position{}, false, nil) }()
+	var err error
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		err = r.follow(ctx, api, &Position{}, false, nil)
+	}()
 	select {
-	case err := <-ended:
+	case <-ended:
 		return Settings{}, err
 	case <-received:
 		cancel()
-		_ = <-ended // It reports the cancellation.
+		<-ended
 	}
 	settings, _ := r.Settings()
 	return settings, nil

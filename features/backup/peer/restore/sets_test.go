@@ -52,7 +52,10 @@ func TestServeStream_EndsIfTheClientStopsReading(t *testing.T) {
 	}
 	withStream(t, endless, func(t *testing.T, stream io.Reader, ended <-chan error) {
 		select {
-		case <-ended:
+		case err := <-ended:
+			if err == nil {
+				t.Error("got no error from the stream's writer, want one")
+			}
 		case <-time.After(time.Minute):
 			t.Fatal("got a stream that still waits for its client, want it to end")
 		}
