@@ -197,6 +197,7 @@ func TestDeleteVolume_ProceedsWhenNodeRejoins(t *testing.T) {
 	if err := s.CoreV1().Nodes().Delete(t.Context(), "a", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	s.waitExplanation("data", "node a, which is gone and has its data") // The controller's cache may lag.
 	s.deleteClaim("data")
 	s.waitEvent("VolumeFailedDelete", "node a is gone", v.Name)
 	node.ResourceVersion = ""
