@@ -8,11 +8,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/features/disks/filesystem"
 	"github.com/tripod-cluster/tripod/features/disks/loop"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
@@ -51,7 +53,9 @@ func mountNewFileSystem(t testing.TB, fs string, size int64, mkfs func(path stri
 	must(os.Mkdir(mountPoint, 0o700))
 	must(unix.Mount(dev.Name(), mountPoint, fs, 0, filesystem.Options(fs)))
 	t.Cleanup(func() {
-		if err := unix.Unmount(mountPoint, 0); err != nil {
+		// A loop device holds its file until the kernel has detached it. That happens in the background, and only after
+		// another process that inspects all loop devices has closed it.
+		if err := poll.Wait(time.Minute, func() error { return unix.Unmount(mountPoint, 0) }); err != nil {
 			t.Errorf("unmount the test's disk: %v, %v", err, unix.Unmount(mountPoint, unix.MNT_DETACH))
 		}
 	})
