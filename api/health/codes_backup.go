@@ -10,6 +10,10 @@ var (
 		Code: "backup-volume-left-out", Severity: SeverityWarning, Title: "A volume is missing from the last backup", Page: "recover/site-backup.md#solve-problems",
 		NextStep: "Correct the cause that `controld backup status` shows, or annotate the PVC with backup.tripod.dev/exclude=true.",
 	})
+	VolumeUnprotected = define(Definition{
+		Code: "volume-unprotected", Severity: SeverityWarning, Title: "A volume has no recent copy on another host", Page: "recover/site-backup.md#the-default-backup",
+		NextStep: "Correct the cause. If the data may be lost, annotate the PVC or its namespace with backup.tripod.dev/exclude=true.",
+	})
 	BackupHookPending = define(Definition{
 		Code: "backup-hook-pending", Severity: SeverityWarning, Title: "A pod's post hook has not run after a backup", Page: "recover/backup-consistency.md#run-commands-before-and-after-the-capture",
 		NextStep: "The application may still be locked. Get the hook's container running, or delete the pod.",

@@ -19,6 +19,7 @@ const (
 	SetsDir          = "sets"                  // ID.json is a manifest.
 	ChecksDir        = "checks"                // REPOSITORY.json is a Check.
 	PinsDir          = "pins"                  // The file ID, whatever it contains, keeps that set from being deleted.
+	ReserveObject    = "reserve"               // It holds space for the writes that a full destination must accept.
 	RepositoriesDir  = "repositories"          // Each subdirectory is an ordinary restic repository.
 )
 

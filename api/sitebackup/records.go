@@ -1,7 +1,6 @@
 package sitebackup
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"time"
@@ -88,17 +87,14 @@ type State struct {
 	RecoveryKeyOutdated bool `json:"recoveryKeyOutdated,omitempty"`
 	// Owner is the ID of the cluster that could write to the destination when a leader last read its marker.
 	Owner string `json:"owner,omitempty"`
+	// Copies describes the on-site backups, the primary copy first.
+	Copies []CopyStatus `json:"copies,omitempty"`
 	// Describes names the destination that the other fields describe. 0.2.0 leaves it empty.
 	Describes string `json:"describes,omitempty"`
 }
 
-// noDestination is the value of State.Describes while no destination is configured.
-const noDestination = "none"
-
-// SwitchTo forgets what is known about another destination than the given one, which is empty if none is configured. The
-// schedule and the running runs stay.
+// SwitchTo forgets what is known about another destination than the given one. The schedule and the running runs stay.
 func (s *State) SwitchTo(destination string) {
-	destination = cmp.Or(destination, noDestination)
 	if s.Describes != "" && s.Describes != destination {
 		*s = State{
 			Backup: ifRunning(s.Backup), Verify: ifRunning(s.Verify),
@@ -124,6 +120,12 @@ type VolumeStatus struct {
 	Method      Method    `json:"method,omitempty"`
 	LastGoodSet string    `json:"lastGoodSet,omitempty"`
 	LastGood    time.Time `json:"lastGood,omitzero"`
+	// LastElsewhere is LastGood for the sets that are not only on the volume's own host.
+	LastElsewhere time.Time `json:"lastElsewhere,omitzero"`
+	// BoundSince is when the PVC was first seen to need a backup. It is zero if it is unbound, ephemeral or has opted out.
+	BoundSince time.Time `json:"boundSince,omitzero"`
+	// Unprotected says why the volume has no recent copy on another host. It is empty while a new volume waits for its first.
+	Unprotected string `json:"unprotected,omitempty"`
 	// Describes names the destination that has the sets. If it is empty, that is the current one.
 	Describes string `json:"describes,omitempty"`
 }
@@ -155,8 +157,10 @@ type Restore struct {
 
 // Status is the output of `controld backup status`.
 type Status struct {
-	// Destination is empty if none is configured.
+	// Destination is OnSite if none is configured.
 	Destination string `json:"destination"`
+	// NextBackup is zero if no backup is scheduled.
+	NextBackup time.Time `json:"nextBackup,omitzero"`
 	State
 	Volumes  []VolumeStatus `json:"volumes"`
 	Restores []Restore      `json:"restores"`

@@ -37,6 +37,19 @@ type Set struct {
 	MissingHosts map[string]string `json:"missingHosts,omitempty"`
 	// MissingSupply names the images and packages of which no peer provided every blob.
 	MissingSupply []string `json:"missingSupply,omitempty"`
+	// WithoutSupply is set for the on-site backups, which lie on the peers that have the supply itself.
+	WithoutSupply bool `json:"withoutSupply,omitempty"`
+}
+
+// Parts returns the snapshots of the site and of the saved volumes.
+func (s Set) Parts() []Data {
+	parts := []Data{s.Site}
+	for _, v := range s.Volumes {
+		if v.Outcome == Saved {
+			parts = append(parts, v.Data)
+		}
+	}
+	return parts
 }
 
 // Data identifies a restic snapshot.

@@ -27,10 +27,12 @@ func backupCommand(f *flags) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup",
 		Short: "Back up and restore the site with its volumes and images",
-		Long: "A backup set holds a cluster snapshot, the data of the local volumes, the supply\n" +
-			"and the hosts' configuration files. Set backupDirectory, backupS3 or backupSSH\n" +
+		Long: "A backup set holds a cluster snapshot, the data of the volumes, the supply and\n" +
+			"the hosts' configuration files. By default, the leader creates one every night,\n" +
+			"without the supply, and keeps it on two of the site's own hosts.\n\n" +
+			"To survive the loss of the whole site, set backupDirectory, backupS3 or backupSSH\n" +
 			"in controld.yaml on one peer, run `systemctl reload controld`, and then run\n" +
-			"`controld backup init`. By default, the leader then creates a set every day.",
+			"`controld backup init`.",
 		Example: `  controld backup init --recovery-key recovery.key
   controld backup create
   controld backup list`,
@@ -131,7 +133,7 @@ func (f *flags) listBackupSetsOnAnyHost(ctx context.Context) ([]sitebackup.SetIn
 		return listBackupSets(ctx)
 	}
 	if !cfg.HasBackupDestination() {
-		return nil, fmt.Errorf("no backup destination is configured: set backupDirectory, backupS3 or backupSSH in %s", f.config)
+		return nil, f.noDestinationError()
 	}
 	store, err := destination.Open(cfg)
 	if err != nil {
@@ -144,6 +146,13 @@ func (f *flags) listBackupSetsOnAnyHost(ctx context.Context) ([]sitebackup.SetIn
 		return nil, err
 	}
 	return catalog.Catalog{Store: store}.Sets(ctx)
+}
+
+// noDestinationError is for a host that is not a peer, which cannot know where the on-site backups are.
+func (f *flags) noDestinationError() error {
+	return fmt.Errorf("no backup destination is configured: set backupDirectory, backupS3 or backupSSH in %s; "+
+		"for the default backups, copy /var/lib/controld/%s or /var/lib/noded/%[2]s from a host that has them to /var/backups/tripod, "+
+		"and set backupDirectory to that", f.config, sitebackup.OnSiteDir)
 }
 
 func backupStatusCommand() *cobra.Command {

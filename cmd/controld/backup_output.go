@@ -112,6 +112,9 @@ func printBackupSet(w io.Writer, s sitebackup.SetInfo) error {
 		}
 		printBackupRow(t, v.Key(), outcome, method, size, pause, v.Reason)
 	}
+	if s.WithoutSupply {
+		printBackupRow(t, "The set leaves out the supply, which every peer has.")
+	}
 	for _, name := range s.MissingSupply {
 		printBackupRow(t, "The supply item "+name+" is missing.")
 	}
@@ -127,6 +130,13 @@ func printBackupSet(w io.Writer, s sitebackup.SetInfo) error {
 func printBackupStatus(w io.Writer, s sitebackup.Status) error {
 	t := cli.NewTable(w)
 	printBackupRow(t, "destination", cmp.Or(s.Destination, "none (see `controld backup --help`)"))
+	for _, c := range s.Copies {
+		printBackupRow(t, "  copy on "+c.Host, cmp.Or(c.Error, fmt.Sprintf("%s of at most %s, newest set %s",
+			formatBackupSize(c.Bytes), formatBackupSize(c.LimitBytes), cmp.Or(c.NewestSet, "none"))))
+	}
+	if !s.NextBackup.IsZero() {
+		printBackupRow(t, "next backup", s.NextBackup.UTC().Format("2006-01-02 15:04 UTC"))
+	}
 	if s.LastGoodSet == "" {
 		printBackupRow(t, "last good set", "none")
 	} else {
@@ -148,7 +158,7 @@ func printBackupStatus(w io.Writer, s sitebackup.Status) error {
 		fmt.Fprintln(t, "\nPVC\tLAST GOOD BACKUP\tLAST OUTCOME\tMETHOD\tREASON")
 	}
 	for _, v := range s.Volumes {
-		printBackupRow(t, v.Key(), formatBackupAge(v.LastGood), string(cmp.Or(v.Outcome, "-")), string(cmp.Or(v.Method, "-")), v.Reason)
+		printBackupRow(t, v.Key(), formatBackupAge(v.LastGood), string(cmp.Or(v.Outcome, "-")), string(cmp.Or(v.Method, "-")), cmp.Or(v.Reason, v.Unprotected))
 	}
 	if len(s.Restores) > 0 {
 		fmt.Fprintln(t, "\nRESTORE OF PVC\tSET\tPHASE\tPROGRESS\tERROR")

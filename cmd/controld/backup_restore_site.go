@@ -72,6 +72,9 @@ func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 	}
 	announceRestoredSet(c, files.Set)
 	warnAboutMissingHosts(c.ErrOrStderr(), files.Set.Set)
+	if r.incomplete = files.Set.WithoutSupply; r.incomplete {
+		c.PrintErrln("warning: the default backups do not have the supply: after the restore, add your bundles and images again with `controld supply add`")
+	}
 	o.BackupSet, r.setState = &files.Set.Set, files.Set.State
 	if o.Path, err = saveSetSnapshot(dir.Name(), files.Set.ID, func(w io.Writer) error { return files.DumpSnapshot(c.Context(), w) }); err != nil {
 		return err
@@ -87,7 +90,7 @@ func (r *siteRestore) checkHost(f *flags) error {
 	case !errors.Is(err, peer.NoIdentity):
 		return err
 	case !cfg.HasBackupDestination():
-		return fmt.Errorf("no backup destination is configured: set backupS3, backupSSH or backupDirectory in %s", f.config)
+		return f.noDestinationError()
 	case r.options.Alone: // A test restore runs without some of the settings.
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/noded/daemon"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
@@ -155,6 +156,9 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
+	}
+	if sitebackup.HasOnSiteCopy(cfg.StateDir) {
+		fmt.Fprintf(out, "backups of the cluster's volumes are kept in %s: delete that directory before this host joins another cluster\n", filepath.Join(cfg.StateDir, sitebackup.OnSiteDir))
 	}
 	if len(left) > 0 {
 		fmt.Fprintf(out, "kept in %s, because noded did not create it: %s\n", cfg.StateDir, strings.Join(left, ", "))
@@ -295,7 +299,7 @@ func removeState(cfg config.Config) (left []string, err error) {
 			return e.Name() == n || strings.HasPrefix(e.Name(), "."+n+".") || e.Name() == n+".tmp" // half written
 		})
 		if !own {
-			if p != filepath.Clean(cfg.ImagesDir) && e.Name() != pools.Folder {
+			if p != filepath.Clean(cfg.ImagesDir) && e.Name() != pools.Folder && e.Name() != sitebackup.OnSiteDir {
 				left = append(left, e.Name())
 			}
 			continue

@@ -29,8 +29,7 @@ type Peer struct {
 }
 
 func (p Peer) runsOn(node *corev1.Node) bool {
-	return p.Name == node.Name || p.ID != "" && node.Labels[kubenode.PeerLabel] == p.ID ||
-		slices.ContainsFunc(node.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Address == p.Address.String() })
+	return kubenode.HasPeer(node, p.ID, p.Name, p.Address.String())
 }
 
 // IsPeer reports whether a node has the name, address or ID of a peer, or the control-plane role label.

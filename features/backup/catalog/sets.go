@@ -119,17 +119,13 @@ func describe(set sitebackup.Set, checks map[string]sitebackup.Check) sitebackup
 	if len(set.MissingSupply) > 0 || len(set.MissingHosts) > 0 {
 		info.State = sitebackup.Partial
 	}
-	parts := []sitebackup.Data{set.Site}
 	for _, v := range set.Volumes {
-		switch v.Outcome {
-		case sitebackup.Saved:
-			parts = append(parts, v.Data)
-		case sitebackup.Failed, sitebackup.Unsupported:
+		if v.Outcome == sitebackup.Failed || v.Outcome == sitebackup.Unsupported {
 			info.State = sitebackup.Partial
 		}
 	}
 	oldest, damage, wasRead := checks[set.Site.Repository].Time, map[string]string{}, true
-	for _, part := range parts {
+	for _, part := range set.Parts() {
 		check := checks[part.Repository]
 		if check.Damage != "" {
 			damage[part.Repository] = check.Damage

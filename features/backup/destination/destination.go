@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// Name returns the place of the configured destination, or "" if there is none. New credentials do not change it.
+// Name returns the place of the configured destination, or sitebackup.OnSite. New credentials do not change it.
 func Name(c peer.Config) string {
 	switch s3, ssh, dir := c.BackupS3, c.BackupSSH, c.BackupDirectory; {
 	case s3.Set():
@@ -27,7 +27,7 @@ func Name(c peer.Config) string {
 	case dir.Path != "":
 		return dir.Path + " on " + dir.Peer
 	}
-	return ""
+	return sitebackup.OnSite
 }
 
 // Open returns the configured destination, which connects on demand. It treats backupDirectory as a local directory.
@@ -58,5 +58,5 @@ func Directory(dir string) sitebackup.ObjectStore {
 
 // Remote returns the directory that another peer serves with Routes. It calls peer for each request.
 func Remote(description, dir string, peer func() (hostapi.Target, error)) sitebackup.ObjectStore {
-	return newStore(description, remoteBackend{dir: dir, peer: peer})
+	return newStore(description, remoteBackend{routes: peerRoutes, dir: dir, peer: peer})
 }

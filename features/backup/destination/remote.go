@@ -14,8 +14,9 @@ import (
 
 // remoteBackend is the client of Routes.
 type remoteBackend struct {
-	dir  string
-	peer func() (hostapi.Target, error)
+	routes routeSet
+	dir    string
+	peer   func() (hostapi.Target, error)
 }
 
 // Send implements hostapi.Target.
@@ -49,7 +50,7 @@ func remoteError(err error) error {
 }
 
 func (b remoteBackend) put(ctx context.Context, name string, r *upload, size int64) error {
-	response, err := hostapi.Open(ctx, b, putRoute, objectRequest{Directory: b.dir, Name: name, Length: size}, func(request *http.Request) {
+	response, err := hostapi.Open(ctx, b, b.routes.put, objectRequest{Directory: b.dir, Name: name, Length: size}, func(request *http.Request) {
 		request.Body, request.ContentLength = io.NopCloser(r), size
 	})
 	if err != nil {
@@ -59,7 +60,7 @@ func (b remoteBackend) put(ctx context.Context, name string, r *upload, size int
 }
 
 func (b remoteBackend) get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	response, err := hostapi.Open(ctx, b, getRoute, objectRequest{Directory: b.dir, Name: name, Offset: offset, Length: length})
+	response, err := hostapi.Open(ctx, b, b.routes.get, objectRequest{Directory: b.dir, Name: name, Offset: offset, Length: length})
 	if err != nil {
 		return nil, remoteError(err)
 	}
@@ -67,12 +68,12 @@ func (b remoteBackend) get(ctx context.Context, name string, offset, length int6
 }
 
 func (b remoteBackend) stat(ctx context.Context, name string) (int64, error) {
-	object, err := hostapi.Call(ctx, b, statRoute, objectRequest{Directory: b.dir, Name: name})
+	object, err := hostapi.Call(ctx, b, b.routes.stat, objectRequest{Directory: b.dir, Name: name})
 	return object.Bytes, remoteError(err)
 }
 
 func (b remoteBackend) list(ctx context.Context, dir string, visit func(sitebackup.Object) error) error {
-	response, err := hostapi.Open(ctx, b, listRoute, objectRequest{Directory: b.dir, Name: dir})
+	response, err := hostapi.Open(ctx, b, b.routes.list, objectRequest{Directory: b.dir, Name: dir})
 	if err != nil {
 		return err
 	}
@@ -94,11 +95,11 @@ func (b remoteBackend) list(ctx context.Context, dir string, visit func(siteback
 }
 
 func (b remoteBackend) delete(ctx context.Context, name string) error {
-	return remoteError(hostapi.Do(ctx, b, deleteRoute, objectRequest{Directory: b.dir, Name: name}))
+	return remoteError(hostapi.Do(ctx, b, b.routes.delete, objectRequest{Directory: b.dir, Name: name}))
 }
 
 func (b remoteBackend) removePartial(ctx context.Context) error {
-	return remoteError(hostapi.Do(ctx, b, removePartialRoute, objectRequest{Directory: b.dir}))
+	return remoteError(hostapi.Do(ctx, b, b.routes.removePartial, objectRequest{Directory: b.dir}))
 }
 
 func (remoteBackend) Close() error { return nil }

@@ -12,15 +12,33 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// The routes by which other peers use a peer's backupDirectory.
+// routeSet has the routes by which peers use another host's directory.
+type routeSet struct {
+	put, delete, removePartial hostapi.Route[objectRequest, hostapi.None]
+	get, list                  hostapi.Route[objectRequest, hostapi.Raw]
+	stat                       hostapi.Route[objectRequest, sitebackup.Object]
+	space                      hostapi.Route[hostapi.None, sitebackup.DiskSpace]
+}
+
 var (
-	putRoute           = directoryRoute[hostapi.None]("POST", "put")
-	getRoute           = directoryRoute[hostapi.Raw]("GET", "get")
-	statRoute          = directoryRoute[sitebackup.Object]("GET", "stat")
-	listRoute          = directoryRoute[hostapi.Raw]("GET", "list")
-	deleteRoute        = directoryRoute[hostapi.None]("POST", "delete")
-	removePartialRoute = directoryRoute[hostapi.None]("POST", "remove-partial")
+	peerRoutes = defineRoutes(hostapi.PeerAPI, sitebackup.DirectoryPath)
+	nodeRoutes = defineRoutes(hostapi.KubeletAPI, "/operations/backup/directory/")
 )
+
+func defineRoutes(listener hostapi.Listener, prefix string) routeSet {
+	spec := func(method, name string) hostapi.Spec {
+		return hostapi.Spec{Method: method, Path: prefix + name, Listener: listener, Caller: hostapi.Peers, Stream: true, Errors: routeErrors}
+	}
+	return routeSet{
+		put:           hostapi.Define[objectRequest, hostapi.None](spec("POST", "put")),
+		get:           hostapi.Define[objectRequest, hostapi.Raw](spec("GET", "get")),
+		stat:          hostapi.Define[objectRequest, sitebackup.Object](spec("GET", "stat")),
+		list:          hostapi.Define[objectRequest, hostapi.Raw](spec("GET", "list")),
+		delete:        hostapi.Define[objectRequest, hostapi.None](spec("POST", "delete")),
+		removePartial: hostapi.Define[objectRequest, hostapi.None](spec("POST", "remove-partial")),
+		space:         hostapi.Define[hostapi.None, sitebackup.DiskSpace](spec("GET", "space")),
+	}
+}
 
 // errorsByStatus avoids status 404, which means that a peer lacks the route.
 var errorsByStatus = map[int]error{http.StatusGone: fs.ErrNotExist, http.StatusInsufficientStorage: sitebackup.ErrFull, http.StatusFailedDependency: errNoRoot}
@@ -50,36 +68,46 @@ type listEntry struct {
 	Status int `json:"status,omitempty"`
 }
 
-func directoryRoute[Response any](method, name string) hostapi.Route[objectRequest, Response] {
-	return hostapi.Define[objectRequest, Response](hostapi.Spec{
-		Method: method, Path: sitebackup.DirectoryPath + name, Listener: hostapi.PeerAPI, Caller: hostapi.Peers, Stream: true, Errors: routeErrors,
-	})
-}
-
 // LocalFunc returns this peer's backup directory if it has the given path. A peer that runs 0.2.0 gives an empty path.
 type LocalFunc func(ctx context.Context, path string) (sitebackup.ObjectStore, error)
 
-// Routes serves a peer's directory to Remote.
-func Routes(local LocalFunc) []hostapi.Handler {
+// Routes serves a peer's configured directory to Remote, and its copy of the on-site backups to RemoteHost.
+func Routes(configured LocalFunc, own HostStore) []hostapi.Handler {
+	return peerRoutes.handlers(configured, own)
+}
+
+// NodeRoutes serves a node's copy of the on-site backups to RemoteHost.
+func NodeRoutes(own HostStore) []hostapi.Handler {
+	return nodeRoutes.handlers(func(context.Context, string) (sitebackup.ObjectStore, error) { return nil, fs.ErrInvalid }, own)
+}
+
+func (routes routeSet) handlers(configured LocalFunc, own HostStore) []hostapi.Handler {
+	local := func(ctx context.Context, path string) (sitebackup.ObjectStore, error) {
+		if path == OnSitePath {
+			return own, nil
+		}
+		return configured(ctx, path)
+	}
 	return []hostapi.Handler{
-		streaming(putRoute, local, servePut),
-		streaming(getRoute, local, serveGet),
-		streaming(listRoute, local, serveList),
-		hostapi.Handle(statRoute, func(ctx context.Context, q objectRequest) (sitebackup.Object, error) {
+		hostapi.Handle(routes.space, hostapi.NoRequest(own.Space)),
+		streaming(routes.put, local, servePut),
+		streaming(routes.get, local, serveGet),
+		streaming(routes.list, local, serveList),
+		hostapi.Handle(routes.stat, func(ctx context.Context, q objectRequest) (sitebackup.Object, error) {
 			dir, err := local(ctx, q.Directory)
 			if err != nil {
 				return sitebackup.Object{}, err
 			}
 			return dir.Stat(ctx, q.Name)
 		}),
-		hostapi.Handle(deleteRoute, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
+		hostapi.Handle(routes.delete, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
 			dir, err := local(ctx, q.Directory)
 			if err != nil {
 				return err
 			}
 			return dir.Delete(ctx, q.Name)
 		})),
-		hostapi.Handle(removePartialRoute, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
+		hostapi.Handle(routes.removePartial, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
 			dir, err := local(ctx, q.Directory)
 			if err != nil {
 				return err

@@ -85,7 +85,7 @@ func remote(t *testing.T, local sitebackup.ObjectStore) sitebackup.ObjectStore {
 		}
 		return local, nil
 	}
-	server := httptest.NewTLSServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(directory)))
+	server := httptest.NewTLSServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(directory, destination.HostDirectory("a", t.TempDir()))))
 	t.Cleanup(server.Close)
 	return destination.Remote("peer", "", func() (hostapi.Target, error) {
 		return hostapi.Endpoint{Client: server.Client(), URL: server.URL}, nil

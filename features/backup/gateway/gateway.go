@@ -8,6 +8,7 @@ package gateway
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -57,6 +58,11 @@ func (g *Gateway) SetLimit(bytesPerSecond int64) {
 		g.limiter.SetLimit(limit)
 		g.limiter.SetBurst(burst)
 	}
+}
+
+// Throttle returns a reader that shares the limit.
+func (g *Gateway) Throttle(ctx context.Context, r io.Reader) io.Reader {
+	return throttledReader{ctx, r, g.limiter}
 }
 
 func limitAndBurst(bytesPerSecond int64) (rate.Limit, int) {

@@ -83,7 +83,7 @@ func (r *repository) serve(ctx context.Context, w http.ResponseWriter, request *
 	status := http.StatusServiceUnavailable
 	if refused, ok := err.(*hostapi.StatusError); ok {
 		status = refused.Code
-	} else if errors.Is(err, errChecksum) {
+	} else if errors.Is(err, ErrChecksum) {
 		status = http.StatusBadRequest
 	} else if errors.Is(err, sitebackup.ErrFull) {
 		status = http.StatusInsufficientStorage

@@ -20,7 +20,8 @@ const (
 	maxSmallFileBytes = 16 << 10
 )
 
-var errChecksum = errors.New("the upload's SHA-256 hash does not match its name")
+// ErrChecksum means that a file of a repository is damaged.
+var ErrChecksum = errors.New("the upload's SHA-256 hash does not match its name")
 
 // upload stores a file. Every file but the config is named after its hash, so an upload cannot change its content.
 func (r *repository) upload(x *exchange, t target) error {
@@ -31,9 +32,9 @@ func (r *repository) upload(x *exchange, t target) error {
 	if size > maxFileBytes || size > maxSmallFileBytes && (initializes || t.kind == "locks") {
 		return refusal(http.StatusRequestEntityTooLarge, "the upload is too large for its file type")
 	}
-	var body io.Reader = throttledReader{x.ctx, x, r.gateway.limiter}
+	body := r.gateway.Throttle(x.ctx, x)
 	if t.id != "" {
-		body = verifyingReader{body, sha256.New(), t.id}
+		body = Verifying(body, t.id)
 	}
 	if initializes && t.access != sitebackup.ReadWrite {
 		return r.initialize(x.ctx, t, body)
@@ -71,7 +72,9 @@ func (r *repository) initialize(ctx context.Context, t target, body io.Reader) e
 	return nil
 }
 
-// verifyingReader ends with errChecksum unless the data has the wanted hash.
+// Verifying returns a reader that ends with ErrChecksum unless the data has the SHA-256 hash id.
+func Verifying(r io.Reader, id string) io.Reader { return verifyingReader{r, sha256.New(), id} }
+
 type verifyingReader struct {
 	source io.Reader
 	hash   hash.Hash
@@ -82,7 +85,7 @@ func (v verifyingReader) Read(p []byte) (int, error) {
 	n, err := v.source.Read(p)
 	v.hash.Write(p[:n])
 	if err == io.EOF && hex.EncodeToString(v.hash.Sum(nil)) != v.want {
-		return 0, errChecksum
+		return 0, ErrChecksum
 	}
 	return n, err
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/configfiles"
+	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -80,10 +81,10 @@ func (m *Manager) Feature() feature.Feature {
 	return feature.Feature{
 		Tasks:    []feature.Task{feature.Forever("backup", m.run)},
 		Warnings: m.warnings,
-		Routes: []hostapi.Handler{
+		Routes: append(destination.NodeRoutes(destination.HostDirectory(m.cfg.Node.Name, m.cfg.Node.Config().StateDir)),
 			hostapi.HandleRaw(sitebackup.JobRoute, m.serveJob),
 			hostapi.Handle(sitebackup.NodeConfigFilesRoute, hostapi.NoRequest(m.configFiles)),
-		},
+		),
 	}
 }
 

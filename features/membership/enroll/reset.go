@@ -80,6 +80,9 @@ func resetState(c peer.Config, out io.Writer) error {
 	if kept, err := os.ReadDir(c.SnapshotDirectory); err == nil && len(kept) > 0 {
 		fmt.Fprintf(out, "%d files in %s are kept: they hold the cluster's data, Secrets too; delete them when nobody needs them\n", len(kept), c.SnapshotDirectory)
 	}
+	if backups := filepath.Join(c.StateDir, sitebackup.OnSiteDir); sitebackup.HasOnSiteCopy(c.StateDir) {
+		_, _ = fmt.Fprintf(out, "backups of the cluster's volumes are kept in %s: delete that directory before this host joins another cluster\n", backups)
+	}
 	if kept, _ := os.ReadDir(filepath.Join(c.StateDir, "supply/sha256")); len(kept) > 0 {
 		fmt.Fprintf(out, "packages and images in %s are kept, because they may be the only copy; if this host joins a cluster, those not in its supply are removed\n", filepath.Join(c.StateDir, "supply"))
 	}

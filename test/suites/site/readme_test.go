@@ -15,9 +15,9 @@ import (
 // TestReadme_InstallsAnApplicationBehindAnIngress runs every command of the README's installation on bare hosts.
 func TestReadme_InstallsAnApplicationBehindAnIngress(t *testing.T) {
 	s := newSite(t, "readme", "")
-	section := s.findInOutput(readSourceFile(t, "README.md"), `(?s)\n## Install it\n.*?\n## `)
+	section := s.readmeInstallation()
 	url := strings.Replace(s.findInOutput(section, `http://192\.0\.2\.\d+/`), "192.0.2", s.Fleet.Net, 1)
-	followReadme(s, parsePage(section))
+	followReadme(s, parsePage(section), 0)
 
 	s.step("the volume outlives the pod", func(s site) {
 		before, oldPod := s.awaitVisit(url)
@@ -34,7 +34,12 @@ func TestReadme_InstallsAnApplicationBehindAnIngress(t *testing.T) {
 	})
 }
 
-func followReadme(s site, page manualPage) {
+func (s site) readmeInstallation() string {
+	return s.findInOutput(readSourceFile(s.T, "README.md"), `(?s)\n## Install it\n.*?\n## `)
+}
+
+// followReadme also boots a number of spare hosts, and leaves them bare.
+func followReadme(s site, page manualPage, spare int) {
 	next := func(keyword string) commandBlock { return page.nextCommandBlock(s.T, keyword) }
 	makeBundle, firstHost, otherHosts, applications := next("make bundle"), next("controld init"), next("apt-get install"), next("kubectl apply")
 	page.requireAllRan(s.T)
@@ -46,7 +51,7 @@ func followReadme(s site, page manualPage) {
 	}
 	applications.script = "unset KUBECONFIG\n" + applications.script // The README must set it itself.
 
-	s.step("bundle", func(s site) { s.bootWithBundle(makeBundle, hosts) })
+	s.step("bundle", func(s site) { s.bootWithBundle(makeBundle, hosts+spare) })
 	var printed string
 	s.step("first host", func(s site) {
 		printed = s.runBlock(firstHost.withReplacements("controld init", nodeSettings+"\ncontrold init"), 1)

@@ -28,7 +28,8 @@ type destinationSettings struct {
 type connection struct {
 	settings destinationSettings
 	name     string
-	store    sitebackup.ObjectStore // It is nil if unavailable is set.
+	store    sitebackup.ObjectStore // It is nil if unavailable is set, and for the on-site backups until they are resolved.
+	copies   *Copies                // It is set for the on-site backups once they are resolved.
 	local    sitebackup.ObjectStore // It is nil unless this peer has the backup directory.
 	// unavailable is the reason why this process cannot use a destination.
 	unavailable error
@@ -60,10 +61,10 @@ func (m *Manager) connect(config peer.Config) *connection {
 	c := &connection{name: destination.Name(config)}
 	var store sitebackup.ObjectStore
 	switch dir := config.BackupDirectory; {
-	case !config.HasBackupDestination():
-		c.unavailable = errors.New("no backup destination is configured: set backupDirectory, backupS3 or backupSSH " + peer.HowToSet)
 	case m.peer.Identity.Alone:
 		c.unavailable = errors.New("this peer was restored with --alone, so it does not use the backup destination")
+	case !config.HasBackupDestination():
+		return c
 	case dir.Peer == "":
 		store, c.unavailable = destination.Open(config)
 	case dir.Peer == m.peer.Identity.Name:
@@ -73,9 +74,30 @@ func (m *Manager) connect(config peer.Config) *connection {
 		store = destination.Remote(c.name, dir.Path, func() (hostapi.Target, error) { return m.directoryPeer(dir.Peer) })
 	}
 	if c.unavailable == nil {
-		c.store = leaderStore{ObjectStore: store, cluster: m.cluster}
+		c.store = m.guard(store)
 	}
 	return c
+}
+
+func (m *Manager) guard(s sitebackup.ObjectStore) sitebackup.ObjectStore {
+	return leaderStore{ObjectStore: s, cluster: m.cluster}
+}
+
+// resolve returns the current destination with a store. With create, it starts the on-site backups if there are none.
+func (m *Manager) resolve(ctx context.Context, create bool) (*connection, error) {
+	c := m.current()
+	if c.unavailable == nil && c.name == sitebackup.OnSite {
+		return m.connectOnSite(ctx, create)
+	}
+	return c, c.unavailable
+}
+
+// password returns the site password of the destination.
+func (c *connection) password(keys keyring, marker sitebackup.Marker) (sitebackup.Secret, error) {
+	if c.copies != nil {
+		return keys.onSitePassword(marker)
+	}
+	return keys.password(marker)
 }
 
 func (m *Manager) directoryPeer(name string) (hostapi.Target, error) {

@@ -58,7 +58,7 @@ func TestOpen_UsesTheCurrentDestinationAndKeepsIt(t *testing.T) {
 		}
 	}
 	p.configure(peer.SiteConfig{})
-	wantError(t, p.openError(t, sitebackup.ReadOnly), "systemctl reload controld")
+	wantError(t, p.openError(t, sitebackup.ReadOnly), "no backups yet")
 	for disk, s := range sessions {
 		must(t, s.Store.Put(t.Context(), filepath.Base(disk), strings.NewReader("x"), 1))
 		_, err := os.Stat(filepath.Join(disk, sitebackup.RootDir, filepath.Base(disk)))
@@ -116,7 +116,7 @@ func TestRemote_NamesItsDirectoryInEveryRequest(t *testing.T) {
 	refuse := func(_ context.Context, path string) (sitebackup.ObjectStore, error) {
 		return nil, &hostapi.StatusError{Code: 503, Message: "asked for " + path}
 	}
-	server := httptest.NewServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(refuse)))
+	server := httptest.NewServer(hostapi.NewMux(hostapi.PeerAPI, destination.Routes(refuse, destination.HostDirectory("a", t.TempDir()))))
 	defer server.Close()
 	s := destination.Remote("disk", "/old", func() (hostapi.Target, error) { return hostapi.Endpoint{Client: server.Client(), URL: server.URL}, nil })
 	ctx := t.Context()

@@ -16,9 +16,9 @@ import (
 
 // initialize serves `controld backup init`. It can be repeated after an interruption at any step.
 func (m *Manager) initialize(ctx context.Context, request sitebackup.InitRequest) error {
-	c := m.current()
-	if c.unavailable != nil {
-		return c.unavailable
+	c, err := m.resolve(ctx, true)
+	if err != nil {
+		return err
 	}
 	return WithReserve(ctx, c.store, func() error { return m.tryInitialize(ctx, c, request) })
 }
@@ -79,12 +79,12 @@ func (m *Manager) tryInitialize(ctx context.Context, c *connection, request site
 }
 
 // findMarker returns the destination's marker and password. It creates them if the destination is empty.
-func (m *Manager) findMarker(ctx context.Context, c *connection, keys keyring, recovery age.Identity) (sitebackup.Marker, sitebackup.Secret, error) {
+func (m *Manager) findMarker(ctx context.Context, c *connection, keys keyring, recovery ...age.Identity) (sitebackup.Marker, sitebackup.Secret, error) {
 	marker, err := catalog.ReadMarker(ctx, c.store)
 	if err == nil {
 		password, err := keys.password(marker)
 		if err != nil {
-			password, err = catalog.UnsealPassword(marker.SealedPassword, keys.identity, recovery)
+			password, err = catalog.UnsealPassword(marker.SealedPassword, append(recovery, keys.identity)...)
 		}
 		return marker, password, err
 	}

@@ -26,7 +26,7 @@ func (s leaderStore) Put(ctx context.Context, name string, r io.Reader, size int
 }
 
 func (s leaderStore) Delete(ctx context.Context, name string) error {
-	if name == reserveObject && s.cluster.IsLeader() { // A cluster that takes over needs the space before it is the owner.
+	if name == sitebackup.ReserveObject && s.cluster.IsLeader() { // A cluster that takes over needs the space before it is the owner.
 		return s.ObjectStore.Delete(ctx, name)
 	}
 	if err := s.confirmDeletion(ctx); err != nil {
@@ -40,6 +40,20 @@ func (s leaderStore) RemovePartial(ctx context.Context) error {
 		return err
 	}
 	return s.ObjectStore.RemovePartial(ctx)
+}
+
+// copyStore is leaderStore for a second copy. Its marker is only a copy too, and says nothing about the owner.
+type copyStore leaderStore
+
+func (s copyStore) Put(ctx context.Context, name string, r io.Reader, size int64) error {
+	return leaderStore(s).Put(ctx, name, r, size)
+}
+
+func (s copyStore) Delete(ctx context.Context, name string) error {
+	if err := confirmLeader(ctx, s.cluster); err != nil {
+		return err
+	}
+	return s.ObjectStore.Delete(ctx, name)
 }
 
 // confirmDeletion stops a long prune once another leader or cluster may have begun a backup that needs the data.

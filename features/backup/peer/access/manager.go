@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/features/backup/gateway"
+	"github.com/tripod-cluster/tripod/features/backup/onsite"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -52,6 +53,11 @@ type Manager struct {
 	// gateway has the route and the limit for all destinations.
 	gateway *gateway.Gateway
 
+	// ownCopy is this peer's directory for the on-site backups.
+	ownCopy destination.HostStore
+	// listHosts is onSiteHosts, except in tests.
+	listHosts func() ([]onsite.Host, error)
+
 	mu sync.Mutex
 	// last is the connection that current has returned last.
 	last *connection
@@ -62,11 +68,13 @@ type Manager struct {
 	program string
 }
 
-// New returns a Manager without connecting to the destination. It also works if none is configured.
+// New returns a Manager without connecting to the destination.
 func New(p *feature.Peer) *Manager { return newManager(p, p.Raft) }
 
 func newManager(p *feature.Peer, c cluster) *Manager {
-	return &Manager{peer: p, cluster: c, gateway: gateway.New(nil, 0)}
+	m := &Manager{peer: p, cluster: c, gateway: gateway.New(nil, 0), ownCopy: destination.HostDirectory(p.Identity.Name, p.Config.StateDir)}
+	m.listHosts = m.onSiteHosts
+	return m
 }
 
 func (m *Manager) tempDir() string { return filepath.Join(m.peer.Config.StateDir, "backup-tmp") }
@@ -75,7 +83,7 @@ func (m *Manager) tempDir() string { return filepath.Join(m.peer.Config.StateDir
 func (m *Manager) Feature() feature.Feature {
 	initialize := feature.OnLeader(m.peer, sitebackup.InitRoute, initTimeout, hostapi.NoResponse(m.initialize))
 	return feature.Feature{
-		Routes: append(destination.Routes(m.localDirectory), m.gateway.Route(), hostapi.Handle(sitebackup.InitRoute, initialize)),
+		Routes: append(destination.Routes(m.localDirectory, m.ownCopy), m.gateway.Route(), hostapi.Handle(sitebackup.InitRoute, initialize)),
 		Tasks:  []feature.Task{{Name: "backup destination", Run: m.run, Scope: feature.NotInDrill}},
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
 	"github.com/tripod-cluster/tripod/features/backup/destination"
+	"github.com/tripod-cluster/tripod/features/backup/onsite"
 	"github.com/tripod-cluster/tripod/features/backup/restic/restictest"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -50,7 +51,7 @@ func (c *fakeCluster) ReadIndex(context.Context) error { return nil }
 type fullStore struct{ sitebackup.ObjectStore }
 
 func (s fullStore) Put(ctx context.Context, name string, r io.Reader, size int64) error {
-	if _, err := s.Stat(ctx, reserveObject); err == nil {
+	if _, err := s.Stat(ctx, sitebackup.ReserveObject); err == nil {
 		return sitebackup.ErrFull
 	}
 	return s.ObjectStore.Put(ctx, name, r, size)
@@ -85,6 +86,7 @@ func newTestPeer(t *testing.T, disk string, id uint64) *testPeer {
 		Identity: peer.Identity{Name: "a"}, Log: slog.New(slog.DiscardHandler),
 		Store: s, Records: records.Store{Local: s, Proposer: store.NewLocal(s)},
 	}, p.raft)
+	p.listHosts = func() ([]onsite.Host, error) { return nil, nil }
 	generation, err := pki.FirstGeneration(time.Now().AddDate(0, -1, 0))
 	must(t, err)
 	p.setCAs(t, generation)

@@ -22,8 +22,8 @@ const (
 	resealRetryInterval = 5 * time.Minute
 )
 
-// followKeys reseals the passwords whenever the cluster's keys or the destination change. It also runs without a
-// destination, because one that was used earlier may be configured again.
+// followKeys reseals the passwords whenever the cluster's keys or the destination change. That includes the passwords
+// of earlier destinations, which may be configured again.
 func (m *Manager) followKeys(ctx context.Context) {
 	var seen records.Version
 	var seenAt *connection
@@ -82,6 +82,9 @@ func (m *Manager) resealDestination(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, resealTimeout)
 	defer cancel()
 	s, err := m.Open(ctx, sitebackup.ReadWrite)
+	if errors.Is(err, sitebackup.ErrNoOnSiteBackups) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -108,14 +111,14 @@ func (m *Manager) prepareWriting(ctx context.Context, c *connection) error {
 	if err := cmp.Or(ownerErr, storeErr); err != nil {
 		return err
 	}
-	if marker.RecoveryKey == "" {
+	if marker.RecoveryKey == "" && c.copies == nil {
 		return errors.New("the initialization of the backup destination did not finish: run `controld backup init` again")
 	}
 	keys, err := loadKeyring(m.peer)
 	if err != nil {
 		return err
 	}
-	password, err := keys.password(marker)
+	password, err := c.password(keys, marker)
 	if err != nil {
 		return err
 	}
@@ -141,7 +144,7 @@ func (m *Manager) claim(ctx context.Context, c *connection, marker sitebackup.Ma
 	if err != nil {
 		return marker, err
 	}
-	if _, err := keys.password(marker); err != nil {
+	if _, err := c.password(keys, marker); err != nil {
 		return marker, nil // The caller refuses the other owner, and advises the command that also stores the password.
 	}
 	if err := WithReserve(ctx, c.store, func() error { return catalog.WriteMarker(ctx, c.store, claimed) }); err != nil {

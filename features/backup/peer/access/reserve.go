@@ -12,12 +12,8 @@ import (
 )
 
 // The reserve holds space for the writes that a full destination must accept: restic's new index during a prune, the
-// result of a check, and the marker.
-const (
-	reserveObject = "reserve"
-	// reserveStep is the smallest size of the reserve. It grows by this much, so that it is rarely written.
-	reserveStep = 16 << 20
-)
+// result of a check, and the marker. reserveStep is its smallest size. It grows by this much, so that it is rarely written.
+const reserveStep = 16 << 20
 
 // EnsureReserve writes the reserve if it is missing or too small. Its bytes are random, because a file system may compress it.
 func EnsureReserve(ctx context.Context, s sitebackup.ObjectStore) error {
@@ -25,14 +21,14 @@ func EnsureReserve(ctx context.Context, s sitebackup.ObjectStore) error {
 	if err != nil {
 		return err
 	}
-	current, err := s.Stat(ctx, reserveObject)
+	current, err := s.Stat(ctx, sitebackup.ReserveObject)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if current.Bytes >= size {
 		return nil
 	}
-	return s.Put(ctx, reserveObject, io.LimitReader(rand.Reader, size), size)
+	return s.Put(ctx, sitebackup.ReserveObject, io.LimitReader(rand.Reader, size), size)
 }
 
 // reserveSize has room for the largest index twice, because a prune writes a repository's new index before it deletes the
@@ -56,7 +52,7 @@ func WithReserve(ctx context.Context, s sitebackup.ObjectStore, write func() err
 	if !errors.Is(err, sitebackup.ErrFull) {
 		return err
 	}
-	if deleteErr := s.Delete(ctx, reserveObject); deleteErr != nil {
+	if deleteErr := s.Delete(ctx, sitebackup.ReserveObject); deleteErr != nil {
 		return errors.Join(err, deleteErr)
 	}
 	return write()

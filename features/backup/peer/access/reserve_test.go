@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/destination/destinationtest"
 )
 
@@ -24,7 +25,7 @@ func TestEnsureReserve_GrowsWithTheLargestIndex(t *testing.T) {
 		if err := EnsureReserve(ctx, s); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := s.Stat(ctx, reserveObject); got.Bytes != step.wantMiB<<20 {
+		if got, err := s.Stat(ctx, sitebackup.ReserveObject); got.Bytes != step.wantMiB<<20 {
 			t.Errorf("after %s: got a reserve of %d bytes (%v), want %d MiB", step.object, got.Bytes, err, step.wantMiB)
 		}
 	}

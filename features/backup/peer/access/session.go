@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
 	"github.com/tripod-cluster/tripod/features/backup/gateway"
+	"github.com/tripod-cluster/tripod/features/backup/onsite"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
@@ -25,18 +26,52 @@ type Session struct {
 	RecoveryKeyOutdated bool
 	// Handovers differs between two sessions if another cluster has owned the destination in between.
 	Handovers int
+	// Copies is set for the on-site backups. Budget is set too if OpenForBackup has opened them.
+	Copies *Copies
+	Budget *onsite.Budget
 
-	manager *Manager
-	gateway *gateway.Gateway
-	access  sitebackup.Access
+	connection *connection
+	manager    *Manager
+	gateway    *gateway.Gateway
+	access     sitebackup.Access
 }
 
 // Open reads the current destination's marker. Any peer gets ReadOnly access, and only the leader of the owning cluster gets more.
 func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, error) {
-	c := m.current()
-	if c.unavailable != nil {
-		return nil, c.unavailable
+	c, err := m.resolve(ctx, false)
+	if err != nil {
+		return nil, err
 	}
+	return m.open(ctx, c, a)
+}
+
+// OpenForBackup is Open with ReadWrite access. It starts the on-site backups if necessary, and limits their size.
+func (m *Manager) OpenForBackup(ctx context.Context) (*Session, error) {
+	c, err := m.resolve(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	var budget *onsite.Budget
+	if c.copies != nil {
+		if budget, err = c.copies.limit(ctx); err != nil {
+			return nil, err
+		}
+		c.store = m.guard(budget)
+	}
+	s, err := m.open(ctx, c, sitebackup.ReadWrite)
+	if err != nil {
+		return nil, err
+	}
+	s.Budget = budget
+	return s, nil
+}
+
+// Reopen opens the session's destination again. For the on-site backups, it stays with the same primary copy.
+func (s *Session) Reopen(ctx context.Context) (*Session, error) {
+	return s.manager.open(ctx, s.connection, s.access)
+}
+
+func (m *Manager) open(ctx context.Context, c *connection, a sitebackup.Access) (*Session, error) {
 	if a != sitebackup.ReadOnly {
 		if err := m.prepareWriting(ctx, c); err != nil {
 			return nil, err
@@ -50,12 +85,15 @@ func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, erro
 	if err != nil {
 		return nil, err
 	}
-	password, err := keys.password(marker)
+	password, err := c.password(keys, marker)
 	if err != nil {
 		return nil, err
 	}
 	s := m.newSession(c, password, a)
 	s.Handovers, s.OwnClusters = marker.Handovers, lineageOf(m.cluster).ownClusters(marker)
+	if c.copies != nil && marker.RecoveryKey == "" { // Only `controld backup init` has the key.
+		return s, nil
+	}
 	hasKey, err := s.HasRecoveryKey(ctx)
 	if err != nil {
 		return nil, err
@@ -67,7 +105,7 @@ func (m *Manager) Open(ctx context.Context, a sitebackup.Access) (*Session, erro
 func (m *Manager) newSession(c *connection, password sitebackup.Secret, a sitebackup.Access) *Session {
 	return &Session{
 		Catalog: catalog.Catalog{Store: c.store, Password: password}, Destination: c.name,
-		manager: m, gateway: m.gateway.For(c.store), access: a,
+		Copies: c.copies, connection: c, manager: m, gateway: m.gateway.For(c.store), access: a,
 	}
 }
 

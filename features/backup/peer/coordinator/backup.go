@@ -35,6 +35,8 @@ type backupRun struct {
 	isRetry bool
 	// hasInherited is set if the destination has sets that neither retention nor a deletion can remove.
 	hasInherited bool
+	// lacksRoom is set if a volume that earlier sets have was left out for lack of room.
+	lacksRoom bool
 	// atStart has the volumes from before the run began.
 	atStart []*volume
 	// cephFailure is the error of a job that could not reach Ceph.
@@ -51,6 +53,7 @@ func (c *coordinator) create(ctx context.Context, scheduled bool) (sitebackup.Ru
 			return "", nil, err
 		}
 		b := &backupRun{coordinator: c, session: s, previous: map[string]sitebackup.Data{}, set: sitebackup.Set{Format: sitebackup.Format, Sequence: 1, Version: c.version, Volumes: []sitebackup.Volume{}}}
+		b.set.WithoutSupply = s.copies != nil
 		for _, set := range slices.Backward(sets) {
 			b.lastSet, b.set.Sequence = set.Set, max(b.set.Sequence, set.Sequence+1)
 			b.previous[catalog.Site] = cmp.Or(set.Site, b.previous[catalog.Site])
@@ -89,7 +92,7 @@ const (
 	hostsProblem     = "the backup lacks configuration files of these hosts: "
 )
 
-var runProblemPrefixes = []string{retentionProblem, supplyProblem, hostsProblem}
+var runProblemPrefixes = []string{retentionProblem, supplyProblem, hostsProblem, copyProblem}
 
 func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (problems []string, err error) {
 	b.progress = p
@@ -124,10 +127,24 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 	hasLeftovers := func(repository string) bool {
 		return full || slices.ContainsFunc(failedBases, func(base string) bool { return hasBase(repository, base) })
 	}
-	if err := b.applyRetention(ctx, b.session, hasLeftovers); err != nil {
-		problems = slices.Insert(problems, 0, retentionProblem+err.Error())
+	retentionErr := b.applyRetention(ctx, b.session, hasLeftovers)
+	if retentionErr == nil {
+		retentionErr = b.makeRoom(ctx)
 	}
-	if full {
+	if retentionErr != nil {
+		problems = slices.Insert(problems, 0, retentionProblem+retentionErr.Error())
+	}
+	if b.session.copies != nil {
+		p.setStep("copying the backups to a second host")
+		problems = append(b.session.syncCopies(ctx, false), problems...)
+	} else if !full && len(problems) == 0 && b.set.Scheduled {
+		if err := b.eraseReplacedCopies(ctx); err != nil {
+			b.log.Warn("cannot erase the on-site backups that the destination has replaced", "error", err)
+		}
+	}
+	if full && b.session.copies != nil {
+		err = fmt.Errorf("%w: free some space, or set backupDirectory, backupS3 or backupSSH in controld.yaml", err)
+	} else if full {
 		err = fmt.Errorf("%w: add space, or remove sets with `controld backup delete` and lower backupKeep, backupKeepDaily, backupKeepWeekly or backupKeepMonthly", err)
 		if b.hasInherited {
 			err = fmt.Errorf("%w; inherited sets cannot be removed: %s", err, sitebackup.TakeOverAdvice)
@@ -203,7 +220,7 @@ func (b *backupRun) writeSet(ctx context.Context) error {
 		}
 	}
 	b.progress.setStep("taking the cluster snapshot")
-	if b.set.MissingSupply, err = b.source.stageState(ctx, dir); err != nil {
+	if b.set.MissingSupply, err = b.source.stageState(ctx, dir, !b.set.WithoutSupply); err != nil {
 		return err
 	}
 	volumes, err := b.listVolumes(ctx)
@@ -212,7 +229,7 @@ func (b *backupRun) writeSet(ctx context.Context) error {
 	}
 	report := b.progress.addPart(b.previous[catalog.Site].Bytes)
 	b.progress.setStep("backing up the volumes")
-	if err := b.saveVolumes(ctx, volumes); err != nil {
+	if err := b.saveVolumesThatFit(ctx, volumes); err != nil {
 		return err
 	}
 	for _, v := range volumes {

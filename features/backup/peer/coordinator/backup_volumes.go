@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/operation"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
@@ -139,6 +140,9 @@ func (b *backupRun) saveGroup(ctx context.Context, g group) error {
 		jobs = append(jobs, &startedJob{plannedJob: planned, request: request})
 	}
 	b.runTogether(ctx, jobs, g)
+	if ctx.Err() != nil { // These volumes have not failed, and may get another attempt.
+		return context.Cause(ctx)
+	}
 	after, err := b.source.nodesAndPods()
 	if err != nil {
 		return err
@@ -156,7 +160,8 @@ func (b *backupRun) saveGroup(ctx context.Context, g group) error {
 
 func (b *backupRun) newRequest(ctx context.Context, job *plannedJob) (_ *sitebackup.BackupJob, err error) {
 	request := &sitebackup.BackupJob{
-		Set: b.set.ID, PodUIDs: job.podUIDs, SkipHooks: job.skipHooks, FreezeTimeout: time.Duration(b.settings.current().BackupFreezeTimeout),
+		Set: b.set.ID, PodUIDs: job.podUIDs, SkipHooks: job.skipHooks,
+		FreezeTimeout: time.Duration(cmp.Or(b.settings.current().BackupFreezeTimeout, peer.Default().BackupFreezeTimeout)),
 	}
 	for _, v := range job.volumes {
 		entry := sitebackup.BackupVolume{Claim: v.Claim, CaptureVolume: v.capture, ClaimDeleted: v.claimDeleted}

@@ -11,6 +11,8 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
+	"github.com/tripod-cluster/tripod/features/backup/onsite"
+	"github.com/tripod-cluster/tripod/features/backup/peer/access"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -29,7 +31,14 @@ type session struct {
 	destination         string
 	recoveryKeyOutdated bool
 	handovers           int
+	// copies is set for the on-site backups, and budget for a backup to them. reopen stays with the same primary copy.
+	copies *access.Copies
+	budget *onsite.Budget
+	reopen opener
 }
+
+// opener opens the destination for writing.
+type opener func(context.Context) (session, error)
 
 // executor is the part of access.Session that runs restic, here or on a node.
 type executor interface {
@@ -45,25 +54,28 @@ type source interface {
 	// claimUID returns "" if the PVC does not exist.
 	claimUID(context.Context, sitebackup.Claim) (string, error)
 	// stageState writes the cluster snapshot and the supply to dir, and returns the items of the supply that lack a blob.
-	stageState(ctx context.Context, dir string) ([]string, error)
+	stageState(ctx context.Context, dir string, withSupply bool) ([]string, error)
 	// stageHosts writes the configuration files to dir, and returns the reason for each host that is missing.
 	stageHosts(ctx context.Context, dir string) (map[string]string, error)
 }
 
 // coordinator runs the leader's tasks.
 type coordinator struct {
-	settings settings
-	stateDir string
-	version  string
-	log      *slog.Logger
-	runs     Runs
-	members  func() []raftfsm.Member
-	source   source
-	summary  *summary
-	open     func(context.Context, sitebackup.Access) (session, error)
-	pruning  *sync.RWMutex
-	pinning  sync.Mutex
-	tasks    taskSlot
+	settings      settings
+	stateDir      string
+	version       string
+	log           *slog.Logger
+	runs          Runs
+	members       func() []raftfsm.Member
+	source        source
+	summary       *summary
+	open          func(context.Context, sitebackup.Access) (session, error)
+	openForBackup opener
+	// eraseReplacedCopies is access.Manager.EraseReplacedCopies.
+	eraseReplacedCopies func(context.Context) error
+	pruning             *sync.RWMutex
+	pinning             sync.Mutex
+	tasks               taskSlot
 
 	holds    *Holds
 	barriers barriers
@@ -79,9 +91,12 @@ type work func(context.Context, sitebackup.Run, *progress) (problems []string, e
 func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled bool, prepare func(context.Context, session) (id string, w work, err error)) (run sitebackup.Run, err error) {
 	var s session
 	var failure error
-	destination := c.settings.destination()
+	destination, open := c.settings.destination(), c.openForWriting
+	if kind == operation.Backup && destination == sitebackup.OnSite {
+		open = c.openForBackup
+	}
 	if !scheduled {
-		if s, err = c.openAt(ctx, destination); err != nil {
+		if s, err = c.openAt(ctx, destination, open); err != nil {
 			return run, err
 		}
 	}
@@ -91,7 +106,7 @@ func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled 
 	}
 	go c.settings.stopOnChange(t, destination)
 	if scheduled { // As part of the task, this can be cancelled.
-		s, failure = c.openAt(t.ctx, destination)
+		s, failure = c.openAt(t.ctx, destination, open)
 	}
 	var id string
 	var w work
@@ -118,12 +133,16 @@ func (c *coordinator) start(ctx context.Context, kind operation.Kind, scheduled 
 	return run, nil
 }
 
-// openAt opens the given destination for writing, if it is still the current one.
-func (c *coordinator) openAt(ctx context.Context, destination string) (session, error) {
+func (c *coordinator) openForWriting(ctx context.Context) (session, error) {
+	return c.open(ctx, sitebackup.ReadWrite)
+}
+
+// openAt opens the given destination, if it is still the current one.
+func (c *coordinator) openAt(ctx context.Context, destination string, open opener) (session, error) {
 	if c.settings.destination() != destination {
 		return session{}, errDestinationChanged
 	}
-	s, err := c.open(ctx, sitebackup.ReadWrite)
+	s, err := open(ctx)
 	if err == nil && s.destination != destination {
 		return session{}, errDestinationChanged
 	}
@@ -205,6 +224,9 @@ func (c *coordinator) cancel(ctx context.Context, _ hostapi.None) (result siteba
 
 func (c *coordinator) list(ctx context.Context) (sitebackup.SetList, error) {
 	s, err := c.open(ctx, sitebackup.ReadOnly)
+	if errors.Is(err, sitebackup.ErrNoOnSiteBackups) {
+		return sitebackup.SetList{Sets: []sitebackup.SetInfo{}}, nil
+	}
 	if err != nil {
 		return sitebackup.SetList{}, err
 	}
@@ -214,7 +236,11 @@ func (c *coordinator) list(ctx context.Context) (sitebackup.SetList, error) {
 
 // confirm checks that this peer may still write, and that nobody has changed the destination or exchanged its disk.
 func (c *coordinator) confirm(ctx context.Context, s session) error {
-	current, err := c.openAt(ctx, s.destination)
+	open := c.openForWriting
+	if s.copies != nil {
+		open = s.reopen
+	}
+	current, err := c.openAt(ctx, s.destination, open)
 	if err != nil {
 		return err
 	}
@@ -260,6 +286,14 @@ func (c *coordinator) lead(ctx context.Context) error {
 
 func (c *coordinator) startDue(ctx context.Context, config peer.Config, elected time.Time) error {
 	plan := newSchedule(config)
+	if !config.HasBackupDestination() {
+		switch wanted := c.summary.wantsOnSite.Load(); {
+		case wanted == nil: // The volumes are not known yet.
+			return nil
+		case !*wanted:
+			plan = schedule{}
+		}
+	}
 	// After a power-on, the nodes need time to start before a missed backup is made.
 	notBefore := elected.Add(min(plan.backupInterval/10, 5*time.Minute))
 	err := c.tasks.ifIdle(func() error {
@@ -267,7 +301,7 @@ func (c *coordinator) startDue(ctx context.Context, config peer.Config, elected 
 		defer cancel()
 		return errors.Join(c.runs.failUnfinished(ctx), c.runs.update(ctx, func(s *sitebackup.State) { plan.start(s, time.Now()) }))
 	})
-	if err != nil || !config.HasBackupDestination() || c.tasks.running() != nil || time.Now().Before(notBefore) {
+	if err != nil || c.tasks.running() != nil || time.Now().Before(notBefore) {
 		return err
 	}
 	s, _, err := c.runs.state()

@@ -23,17 +23,15 @@ const (
 // Feature serves the backup commands other than init and restore, and runs the schedule.
 func Feature(site Site, destination *access.Manager) feature.Feature {
 	open := func(ctx context.Context, a sitebackup.Access) (session, error) {
-		s, err := destination.Open(ctx, a)
-		if err != nil {
-			return session{}, err
-		}
-		return session{Catalog: s.Catalog, executor: s, destination: s.Destination, recoveryKeyOutdated: s.RecoveryKeyOutdated, handovers: s.Handovers}, nil
+		return newSession(destination.Open(ctx, a))
 	}
 	runs, log, current := newRuns(site.Peer), site.Log.With("component", "sitebackup"), settings(site.CurrentConfig)
 	c := &coordinator{
 		settings: current, stateDir: site.Config.StateDir, version: site.Version, log: log, runs: runs, source: site, open: open,
 		members: site.Raft.Members, pruning: &destination.Pruning, holds: site.Holds, attemptDelay: defaultAttemptDelay,
-		summary: &summary{settings: current, runs: runs, source: site, open: open, log: log},
+		summary:             &summary{settings: current, runs: runs, source: site, open: open, log: log, hasClaims: site.hasClaims, hasSecondHost: destination.HasSecondHost},
+		openForBackup:       func(ctx context.Context) (session, error) { return newSession(destination.OpenForBackup(ctx)) },
+		eraseReplacedCopies: destination.EraseReplacedCopies,
 	}
 	r := reporter{runs: runs, settings: current}
 	f := feature.Feature{
@@ -48,15 +46,25 @@ func Feature(site Site, destination *access.Manager) feature.Feature {
 		f.Operations[kind] = runs.Source(kind)
 	}
 	lead := feature.ReadyAtOnce("backups", c.lead)
-	lead.Unused = func() bool { return current.destination() == "" }
+	lead.Unused = func() bool { return current.destination() == sitebackup.OnSite && !site.hasClaims() }
 	f.LeaderTasks = []feature.LeaderTask{lead}
 	f.Warnings, f.Check = r.warnings, site.checkDestinations
 	f.Status = func(s *peer.Status) {
-		if status, err := r.status(); err == nil && status.Destination != "" { // The warnings report the error.
+		if status, err := r.status(); err == nil && isInUse(status) { // The warnings report the error.
 			s.Backup = &status
 		}
 	}
 	return f
+}
+
+func newSession(s *access.Session, err error) (session, error) {
+	if err != nil {
+		return session{}, err
+	}
+	return session{
+		Catalog: s.Catalog, executor: s, destination: s.Destination, recoveryKeyOutdated: s.RecoveryKeyOutdated, handovers: s.Handovers,
+		copies: s.Copies, budget: s.Budget, reopen: func(ctx context.Context) (session, error) { return newSession(s.Reopen(ctx)) },
+	}, nil
 }
 
 // removeStaged deletes what a backup had staged when controld was killed.

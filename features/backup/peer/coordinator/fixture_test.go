@@ -94,7 +94,9 @@ func newFixture(t *testing.T) *fixture {
 	runs, log := Runs{Records: newRecords(), ClusterID: func() uint64 { return 1 }, Destination: current.destination}, slog.New(slog.DiscardHandler)
 	f.coordinator = &coordinator{
 		settings: current, stateDir: f.config.StateDir, log: log, runs: runs, source: f, open: open, pruning: &sync.RWMutex{},
-		summary: &summary{settings: current, runs: runs, source: f, open: open, log: log}, holds: &Holds{runs: runs},
+		summary:       &summary{settings: current, runs: runs, source: f, open: open, log: log, hasClaims: func() bool { return true }, hasSecondHost: func() (bool, error) { return true, nil }},
+		openForBackup: func(ctx context.Context) (session, error) { return f.openForWriting(ctx) }, eraseReplacedCopies: func(context.Context) error { return nil },
+		holds:   &Holds{runs: runs},
 		members: func() []raftfsm.Member { return nil },
 	}
 	f.resign = f.tasks.open(t.Context())
@@ -121,7 +123,7 @@ func (*fixture) claimUID(_ context.Context, claim sitebackup.Claim) (string, err
 	return claim.Name, nil
 }
 
-func (f *fixture) stageState(_ context.Context, dir string) ([]string, error) {
+func (f *fixture) stageState(_ context.Context, dir string, _ bool) ([]string, error) {
 	return f.missingSupply, os.WriteFile(filepath.Join(dir, sitebackup.SiteSnapshotPath), []byte("state"), 0o600)
 }
 

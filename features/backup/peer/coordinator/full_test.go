@@ -5,6 +5,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/restic/restictest"
 )
@@ -45,6 +46,7 @@ func TestVerify_RecordsDamageAtAFullDestination(t *testing.T) {
 
 func TestInheritedSets_CauseAWarningOnlyAtAFullDestination(t *testing.T) {
 	f, ctx := newFixtureWithoutRestic(t), t.Context()
+	f.config.BackupInterval = peer.Default().BackupInterval
 	f.OwnClusters = []string{f.runs.cluster()}
 	must(t, f.WriteSet(ctx, sitebackup.Set{ID: "a", Cluster: "old"}))
 	f.summary.refresh(ctx)

@@ -52,8 +52,7 @@ func (h *Holds) Keeps(pv *corev1.PersistentVolume) (bool, error) {
 
 func (h *Holds) applies(hold sitebackup.Hold, pv *corev1.PersistentVolume) bool {
 	released := hold.Since
-	// Without a destination, no backup will come for a PVC that is deleted later.
-	if changed := pv.Status.LastPhaseTransitionTime; changed != nil && changed.After(released) && h.runs.Destination() != "" {
+	if changed := pv.Status.LastPhaseTransitionTime; changed != nil && changed.After(released) {
 		released = changed.Time
 	}
 	return hold.Cluster == h.runs.cluster() && time.Since(released).Abs() < maxHold

@@ -33,10 +33,7 @@ func TestHolds_EndInTimeByCancellationAndInAnotherCluster(t *testing.T) {
 	}
 
 	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: time.Now()}
-	withoutDestination := &Holds{runs: f.runs}
-	withoutDestination.runs.Destination = func() string { return "" }
-	wantEqual(t, "kept by a recent hold without a destination", keeps(withoutDestination, pv), true)
-	wantEqual(t, "kept by an old hold without a destination", withoutDestination.applies(old, pv), false)
+	wantEqual(t, "kept by a recent hold", keeps(f.holds, pv), true)
 
 	result, err := f.cancel(t.Context(), hostapi.None{})
 	must(t, err)

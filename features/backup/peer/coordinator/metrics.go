@@ -42,7 +42,7 @@ func (reporter) Describe(ch chan<- *prometheus.Desc) {
 
 func (r reporter) Collect(ch chan<- prometheus.Metric) {
 	s, err := r.status()
-	if err != nil || s.Destination == "" {
+	if err != nil || !isInUse(s) {
 		return
 	}
 	g, seconds := newGauges(), func(t time.Time) float64 { return float64(max(t.Unix(), 0)) }

@@ -57,11 +57,15 @@ func compareDestinations(ctx context.Context, own peerDestination, others map[st
 	return destinationWarnings(destinations), unchecked
 }
 
-// peerDestination has an empty destination for a peer that has none.
 type peerDestination struct{ peer, destination string }
 
+// isConfigured is false for the empty destination too, which 0.2.0 reports if it has none.
+func (d peerDestination) isConfigured() bool {
+	return d.destination != "" && d.destination != sitebackup.OnSite
+}
+
 func destinationWarnings(all []peerDestination) (warnings []health.Warning) {
-	i := slices.IndexFunc(all, func(d peerDestination) bool { return d.destination != "" })
+	i := slices.IndexFunc(all, peerDestination.isConfigured)
 	if i < 0 {
 		return nil
 	}
@@ -69,11 +73,11 @@ func destinationWarnings(all []peerDestination) (warnings []health.Warning) {
 		"Until then, write the same destination in controld.yaml on every peer, and run `systemctl reload controld` there."
 	for _, d := range all {
 		var w health.Warning
-		switch d.destination {
-		case all[i].destination:
+		switch {
+		case d.destination == all[i].destination:
 			continue
-		case "":
-			w = health.Newf(health.BackupFailing, d.peer, "peer %s has no backup destination, so no backups are made while it leads", d.peer)
+		case !d.isConfigured():
+			w = health.Newf(health.BackupFailing, d.peer, "peer %s has no backup destination, so no backups reach that of the others while it leads", d.peer)
 		default:
 			w = health.Newf(health.BackupFailing, d.peer, "peer %s backs up to %s, but peer %s to %s", d.peer, d.destination, all[i].peer, all[i].destination)
 		}

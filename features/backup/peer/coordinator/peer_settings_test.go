@@ -8,15 +8,17 @@ import (
 	"testing/synctest"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func TestDestinationWarnings_NameThePeersThatDiffer(t *testing.T) {
 	for _, c := range []struct{ a, b, want string }{
 		{},
+		{a: sitebackup.OnSite}, // 0.2.0 reports no destination.
 		{a: "/mnt on a", b: "/mnt on a"},
-		{a: "/mnt on a", want: "peer b has no backup destination, so no backups are made while it leads"},
-		{b: "/mnt on a", want: "peer a has no backup destination, so no backups are made while it leads"},
+		{a: "/mnt on a", want: "peer b has no backup destination, so no backups reach that of the others while it leads"},
+		{b: "/mnt on a", want: "peer a has no backup destination, so no backups reach that of the others while it leads"},
 		{a: "/mnt on a", b: "/mnt on b", want: "peer b backs up to /mnt on b, but peer a to /mnt on a"},
 	} {
 		got := strings.Join(health.Messages(destinationWarnings([]peerDestination{{peer: "a", destination: c.a}, {peer: "b", destination: c.b}})), "\n")

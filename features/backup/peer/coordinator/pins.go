@@ -49,6 +49,11 @@ func (c *coordinator) setPinned(ctx context.Context, id string, pinned bool) (si
 	if err != nil {
 		return sitebackup.PinResult{}, err
 	}
+	if s.copies != nil {
+		if err := s.copies.SyncPins(ctx); err != nil {
+			return sitebackup.PinResult{}, fmt.Errorf("only one copy of the backups has the change: repeat the command: %w", err)
+		}
+	}
 	c.summary.refresh(ctx) // The rollback check reads the pins from there.
 	return sitebackup.PinResult{Set: set.ID, Pinned: pinned}, nil
 }

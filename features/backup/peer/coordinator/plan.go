@@ -35,6 +35,8 @@ type volume struct {
 	capture sitebackup.CaptureVolume
 	// lacksData is set for a Pending PVC that was restored from a set without its data.
 	lacksData bool
+	// needsCopy is set for a bound PVC that is not ephemeral and has not opted out.
+	needsCopy bool
 	// claimDeleted means that pods which name the PVC use another volume, or none.
 	claimDeleted bool
 	// attempts counts the volume's jobs. notes goes into the reason if the volume is saved.
@@ -132,6 +134,8 @@ func (in inventory) classify(claim *corev1.PersistentVolumeClaim) *volume {
 	if v.driver == cephapi.Driver {
 		v.Node = in.nodeForCeph(v, "") // It is chosen again before the job.
 	}
+	owner := metav1.GetControllerOf(claim)
+	v.needsCopy = bound && !in.optsOut(claim.ObjectMeta) && (owner == nil || owner.Kind != "Pod")
 	switch {
 	case in.optsOut(claim.ObjectMeta):
 		v.leaveOut(sitebackup.Excluded, "the PVC or its namespace has opted out")

@@ -131,7 +131,13 @@ func (c *coordinator) deleteSet(ctx context.Context, s session, id string) error
 		return err
 	}
 	defer c.summary.refresh(ctx)
-	return c.removeSets(ctx, s, sets, []string{set.ID}, func(string) bool { return true })
+	if err := c.removeSets(ctx, s, sets, []string{set.ID}, func(string) bool { return true }); err != nil {
+		return err
+	}
+	if problems := s.syncCopies(ctx, false); len(problems) > 0 {
+		return fmt.Errorf("set %s is deleted on only one host, and may return: %s", set.ID, problems[0])
+	}
+	return nil
 }
 
 // removeSets deletes the manifests with the given IDs, and then the data that none of the other sets needs.

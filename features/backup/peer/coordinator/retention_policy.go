@@ -16,7 +16,7 @@ import (
 type policy struct{ newest, daily, weekly, monthly int }
 
 func newPolicy(c peer.Config) policy {
-	return policy{newest: c.BackupKeep, daily: c.BackupKeepDaily, weekly: c.BackupKeepWeekly, monthly: c.BackupKeepMonthly}
+	return policy{newest: max(c.BackupKeep, 1), daily: c.BackupKeepDaily, weekly: c.BackupKeepWeekly, monthly: c.BackupKeepMonthly}
 }
 
 // expired returns the sets that retention deletes. sets is ordered from the newest. Scheduled and manual sets are separate

@@ -20,7 +20,7 @@ type Runs struct {
 	Records    records.Store
 	Operations *operations.Registry
 	ClusterID  func() uint64
-	// Destination names the current destination, or returns "" if there is none.
+	// Destination names the current destination.
 	Destination func() string
 }
 

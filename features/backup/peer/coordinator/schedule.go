@@ -19,17 +19,33 @@ const (
 type schedule struct {
 	backupInterval, verifyInterval time.Duration
 	timeOfDay                      time.Duration
+	// firstDelay keeps the first on-site backup away from a site that is still being set up.
+	firstDelay time.Duration
 }
 
 func newSchedule(c peer.Config) schedule {
-	if !c.HasBackupDestination() {
-		return schedule{}
-	}
 	at, _ := time.Parse("15:04", c.BackupTime) // The configuration is valid, and an empty value means midnight.
-	return schedule{
+	plan := schedule{
 		backupInterval: time.Duration(c.BackupInterval), verifyInterval: time.Duration(c.BackupVerifyInterval),
 		timeOfDay: time.Duration(at.Hour()*60+at.Minute()) * time.Minute,
 	}
+	if !c.HasBackupDestination() {
+		plan.firstDelay = plan.backupInterval / 12
+	}
+	return plan
+}
+
+// next returns when the next interval's backup is due, which may be in the past. It is zero if none is scheduled.
+func (c schedule) next(s sitebackup.State) time.Time {
+	if c.backupInterval == 0 || s.BackupScheduleFrom.IsZero() {
+		return time.Time{}
+	}
+	_, elapsed := c.slot(s.BackupScheduleFrom)
+	wait := c.backupInterval - elapsed
+	if s.Backup == nil {
+		wait = max(wait, c.firstDelay)
+	}
+	return s.BackupScheduleFrom.Add(wait)
 }
 
 // start begins a schedule that is new, or that a wrong clock has moved into the future.
@@ -73,9 +89,8 @@ func (c schedule) backupDue(s sitebackup.State, now time.Time) bool {
 	if !s.BackupRetry.IsZero() && !now.Before(s.BackupRetry) {
 		return true
 	}
-	done, _ := c.slot(s.BackupScheduleFrom)
-	current, elapsed := c.slot(now)
-	return current > done && mayRetry(s.Backup, now.Add(-elapsed), now)
+	_, elapsed := c.slot(now)
+	return !now.Before(c.next(s)) && mayRetry(s.Backup, now.Add(-elapsed), now)
 }
 
 // repetitionDue reports whether an interrupted backup is repeated now, which needs no schedule. The delay doubles each

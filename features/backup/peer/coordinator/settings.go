@@ -17,7 +17,7 @@ func (s settings) current() peer.Config {
 	return config
 }
 
-// destination names the current destination. It is empty if none is configured.
+// destination names the current destination.
 func (s settings) destination() string { return destination.Name(s.current()) }
 
 // stopOnChange stops a task when its destination is no longer the current one. The operator may be about to remove the old

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -38,17 +37,18 @@ func newLiveFixture(t *testing.T) *liveFixture {
 	f.runs.Destination = f.settings.destination
 	f.open = func(context.Context, sitebackup.Access) (session, error) {
 		name := f.settings.destination()
-		if name == "" {
-			return session{}, errors.New("no destination")
+		if name == sitebackup.OnSite {
+			return session{}, sitebackup.ErrNoOnSiteBackups
 		}
 		return session{Catalog: f.disks[name], executor: f, destination: name}, nil
 	}
-	f.summary = &summary{settings: f.settings, runs: f.runs, source: f, open: f.open, log: f.log}
+	f.summary.settings, f.summary.runs, f.summary.open = f.settings, f.runs, f.open
+	f.summary.hasClaims = func() bool { return false }
 	f.holds = &Holds{runs: f.runs}
 	return f
 }
 
-// use sets the disk, or no destination if path is empty.
+// use sets the disk. If path is empty, the site has no destination, and no PVC for the default backup.
 func (f *liveFixture) use(path string, site peer.SiteConfig) {
 	if path != "" {
 		site.BackupDirectory = peer.BackupDirectory{Peer: "p", Path: path}
@@ -57,7 +57,7 @@ func (f *liveFixture) use(path string, site peer.SiteConfig) {
 }
 
 func (f *liveFixture) setsAt(name string) (ids []string) {
-	if name == "" {
+	if name == sitebackup.OnSite {
 		return nil
 	}
 	sets, err := f.disks[name].Sets(f.t.Context())
@@ -183,6 +183,7 @@ func TestCreate_StopsForAnotherDestinationOnly(t *testing.T) {
 		wantText(t, f.await(run, nil).Backup.Error, "destination was changed")
 		wantText(t, f.reporter().warnings(), "the last backup failed")
 		f.use("", peer.SiteConfig{})
+		f.summary.refresh(t.Context())
 		wantEqual(t, "warnings without a destination", len(f.reporter().warnings()), 0)
 		wantEqual(t, "metrics without a destination", testutil.CollectAndCount(f.reporter()), 0)
 	})

@@ -190,9 +190,9 @@ type steppingSite struct {
 	scenario *scenario
 }
 
-func (s steppingSite) stageState(ctx context.Context, dir string) ([]string, error) {
+func (s steppingSite) stageState(ctx context.Context, dir string, withSupply bool) ([]string, error) {
 	s.scenario.step()
-	return s.scenario.stageState(ctx, dir)
+	return s.scenario.stageState(ctx, dir, withSupply)
 }
 
 func (s steppingSite) stageHosts(context.Context, string) (map[string]string, error) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -76,6 +77,13 @@ func (s Site) inventory(ctx context.Context) (inventory, error) {
 	return in, nil
 }
 
+// hasClaims reports whether the cluster may have a PVC. It is cheaper than the inventory.
+func (s Site) hasClaims() bool {
+	const prefix = "/registry/persistentvolumeclaims"
+	r, err := s.Store.Range(&pb.RangeRequest{Key: []byte(prefix + "/"), RangeEnd: []byte(prefix + "0"), CountOnly: true})
+	return err != nil || r.Count > 0
+}
+
 func (s Site) claimUID(ctx context.Context, claim sitebackup.Claim) (string, error) {
 	kube, err := s.API.Client()
 	if err != nil {
@@ -91,7 +99,7 @@ func (s Site) claimUID(ctx context.Context, claim sitebackup.Claim) (string, err
 	return string(current.UID), nil
 }
 
-func (s Site) stageState(ctx context.Context, dir string) ([]string, error) {
+func (s Site) stageState(ctx context.Context, dir string, withSupply bool) ([]string, error) {
 	blobs := filepath.Join(dir, sitebackup.SiteSupplyPath)
 	if err := os.MkdirAll(blobs, 0o700); err != nil {
 		return nil, err
@@ -104,7 +112,11 @@ func (s Site) stageState(ctx context.Context, dir string) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		missing, supplyErr := s.stageSupply(ctx, before, blobs)
+		var missing []string
+		var supplyErr error
+		if withSupply {
+			missing, supplyErr = s.stageSupply(ctx, before, blobs)
+		}
 		origin := s.Origin()
 		origin.Taken = origin.Taken.UTC().Truncate(time.Second)
 		snapshot := etcddb.Capture(s.Store)

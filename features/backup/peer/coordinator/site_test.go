@@ -29,11 +29,11 @@ func TestStageState_HasEveryBlobOfTheSnapshot(t *testing.T) {
 		Supply: &supply.Replicator{Shelf: blobs, Records: stored, Others: func() ([]supply.Peer, bool) { return nil, true }},
 		Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 1, Taken: time.Now()} },
 	}
-	missing, err := site.stageState(t.Context(), t.TempDir())
+	missing, err := site.stageState(t.Context(), t.TempDir(), true)
 	must(t, err)
 	wantEqual(t, "missing items", strings.Join(missing, " "), "image")
 	must(t, blobs.Put(d, strings.NewReader("layer")))
-	missing, err = site.stageState(t.Context(), dir)
+	missing, err = site.stageState(t.Context(), dir, true)
 	must(t, err)
 	wantEqual(t, "missing items", len(missing), 0)
 	staged, err := supply.OpenBlobStore(filepath.Join(dir, sitebackup.SiteSupplyPath), 1<<20)

@@ -42,7 +42,12 @@ func (r reporter) status() (sitebackup.Status, error) {
 			restores = append(restores, sitebackup.Restore{Claim: v.Claim, Set: v.LastGoodSet, Phase: sitebackup.PhaseWaiting, Error: "The restore has not started. " + restoreAdvice(v)})
 		}
 	}
-	return sitebackup.Status{Destination: destination, State: state, Volumes: volumes, Restores: restores}, nil
+	return sitebackup.Status{Destination: destination, NextBackup: newSchedule(r.settings.current()).next(state), State: state, Volumes: volumes, Restores: restores}, nil
+}
+
+// isInUse is false for a site that has no destination, no volumes and no sets.
+func isInUse(s sitebackup.Status) bool {
+	return s.Destination != sitebackup.OnSite || len(s.Volumes) > 0 || len(s.Copies) > 0
 }
 
 func restoreAdvice(v sitebackup.VolumeStatus) string {
@@ -67,13 +72,11 @@ func (r reporter) warnings() (warnings []health.Warning) {
 	if err != nil {
 		return health.FromMessages(health.BackupFailing, "", "cannot read the state of the backups: "+err.Error())
 	}
-	if s.Destination == "" {
-		return nil
-	}
 	plan := newSchedule(r.settings.current())
 	warnings = slices.Concat(
 		health.FromMessages(health.BackupFailing, "", runProblem("backup", s.Backup, s.BackupScheduleFrom, plan.backupInterval)),
 		health.FromMessages(health.BackupNotVerified, "", runProblem("verification", s.Verify, s.VerifyScheduleFrom, plan.verifyInterval)),
+		unprotectedWarnings(s.Volumes),
 	)
 	if s.Owner != "" && s.Owner != r.runs.cluster() {
 		warnings = append(warnings, health.New(health.BackupFailing, "", "backups are stopped, because the destination belongs to another cluster ID").WithSubject("owner").

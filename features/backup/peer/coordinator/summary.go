@@ -23,20 +23,27 @@ const (
 
 // summary keeps the records in the store in line with the destination and the PVCs.
 type summary struct {
-	settings settings
-	runs     Runs
-	source   source
-	open     func(context.Context, sitebackup.Access) (session, error)
-	log      *slog.Logger
+	settings      settings
+	runs          Runs
+	source        source
+	open          func(context.Context, sitebackup.Access) (session, error)
+	log           *slog.Logger
+	hasClaims     func() bool
+	hasSecondHost func() (bool, error)
+	// wantsOnSite says whether a site without a destination has volumes that it can back up. It is nil until that is known.
+	wantsOnSite atomic.Pointer[bool]
 
 	mu       sync.Mutex
 	lastRead time.Time // It is zero while the destination must be read again.
+	// hasMissingCopy is set while a host with on-site backups does not answer.
+	hasMissingCopy bool
 	// stopPeriodic cancels the current update of maintain.
 	stopPeriodic atomic.Pointer[context.CancelFunc]
 }
 
 // maintain rebuilds the records at its start and after each change of the settings, and updates them until ctx ends.
 func (m *summary) maintain(ctx context.Context) {
+	defer m.wantsOnSite.Store(nil)
 	for maxAge := time.Duration(0); ; {
 		_, changed := m.settings()
 		m.syncPeriodically(ctx, maxAge, changed)
@@ -79,7 +86,7 @@ func (m *summary) sync(ctx context.Context, maxAge time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var err error
-	if time.Since(m.lastRead) >= maxAge {
+	if time.Since(m.lastRead) >= maxAge || m.hasMissingCopy {
 		if err = m.readDestination(ctx); err == nil {
 			m.lastRead = time.Now()
 			return
@@ -102,35 +109,51 @@ func (m *summary) syncFromStore(ctx context.Context) error {
 
 func (m *summary) readDestination(ctx context.Context) error {
 	s, err := m.open(ctx, sitebackup.ReadOnly)
+	if errors.Is(err, sitebackup.ErrNoOnSiteBackups) {
+		return errors.Join(m.runs.updateAt(ctx, sitebackup.OnSite, func(state *sitebackup.State) { describeSets(state, nil) }), m.writeVolumes(ctx, sitebackup.OnSite, nil))
+	}
 	if err != nil {
 		return err
 	}
+	isElsewhere, copies := func(string, string) bool { return true }, []sitebackup.CopyStatus(nil)
+	if s.copies != nil {
+		s.copies.Measure(ctx)
+		isElsewhere, copies = s.copies.HasElsewhere, s.copies.Status()
+	}
+	m.hasMissingCopy = slices.ContainsFunc(copies, func(c sitebackup.CopyStatus) bool { return c.Error != "" })
 	sets, err := s.Sets(ctx)
 	if err != nil {
 		return err
 	}
 	in, inventoryErr := m.source.inventory(ctx) // Without it, only the last copies of the volumes are misjudged until the retry.
-	keep := newPolicy(m.settings.current()).keepForRollback(sets, in.volumes())
-	return errors.Join(inventoryErr, m.writeVolumes(ctx, s.destination, volumeHistory(sets)), m.runs.updateAt(ctx, s.destination, func(state *sitebackup.State) {
-		state.RecoveryKeyOutdated, state.KeepForRollback = s.recoveryKeyOutdated, keep
-		state.LastGoodSet, state.LastGood, state.DamagedSets, state.InheritedSets = "", time.Time{}, nil, countInherited(sets)
-		for _, set := range sets {
-			if set.State == sitebackup.Complete && state.LastGoodSet == "" {
-				state.LastGoodSet, state.LastGood = set.ID, set.Started
-			}
-			if set.State == sitebackup.Damaged {
-				state.DamagedSets = append(state.DamagedSets, set.ID)
-			}
-		}
-		// The time stays if retention has removed all sets that were verified.
-		if i := slices.IndexFunc(sets, func(set sitebackup.SetInfo) bool { return !set.Verified.IsZero() }); i >= 0 {
-			state.LastVerified = sets[i].Verified
-		}
+	var keep map[string]int
+	if s.copies == nil { // 0.2.0 leaves the on-site backups alone.
+		keep = newPolicy(m.settings.current()).keepForRollback(sets, in.volumes())
+	}
+	return errors.Join(inventoryErr, m.writeVolumes(ctx, s.destination, volumeHistory(sets, isElsewhere)), m.runs.updateAt(ctx, s.destination, func(state *sitebackup.State) {
+		describeSets(state, sets)
+		state.RecoveryKeyOutdated, state.KeepForRollback, state.Copies = s.recoveryKeyOutdated, keep, copies
 	}))
 }
 
+func describeSets(state *sitebackup.State, sets []sitebackup.SetInfo) {
+	state.LastGoodSet, state.LastGood, state.DamagedSets, state.InheritedSets, state.Copies = "", time.Time{}, nil, countInherited(sets), nil
+	for _, set := range sets {
+		if set.State == sitebackup.Complete && state.LastGoodSet == "" {
+			state.LastGoodSet, state.LastGood = set.ID, set.Started
+		}
+		if set.State == sitebackup.Damaged {
+			state.DamagedSets = append(state.DamagedSets, set.ID)
+		}
+	}
+	// The time stays if retention has removed all sets that were verified.
+	if i := slices.IndexFunc(sets, func(set sitebackup.SetInfo) bool { return !set.Verified.IsZero() }); i >= 0 {
+		state.LastVerified = sets[i].Verified
+	}
+}
+
 // volumeHistory returns the status of the volumes in the sets, by any unique key.
-func volumeHistory(sets []sitebackup.SetInfo) map[string]sitebackup.VolumeStatus {
+func volumeHistory(sets []sitebackup.SetInfo, isElsewhere func(set, node string) bool) map[string]sitebackup.VolumeStatus {
 	history := map[string]sitebackup.VolumeStatus{}
 	for _, set := range slices.Backward(sets) {
 		for _, v := range set.Volumes {
@@ -139,6 +162,9 @@ func volumeHistory(sets []sitebackup.SetInfo) map[string]sitebackup.VolumeStatus
 			s.Claim, s.UID, s.Outcome, s.Reason, s.Method = v.Claim, v.UID, v.Outcome, v.Reason, v.Method
 			if isGood(set, v) {
 				s.LastGoodSet, s.LastGood = set.ID, set.Started
+				if isElsewhere(set.ID, v.Node) {
+					s.LastElsewhere = set.Started
+				}
 			}
 			history[key] = s
 		}
@@ -146,15 +172,42 @@ func volumeHistory(sets []sitebackup.SetInfo) map[string]sitebackup.VolumeStatus
 	return history
 }
 
+func (m *summary) protectionAt(destination string) (protection, error) {
+	state, _, err := m.runs.stateAt(destination)
+	p := protection{now: time.Now().UTC(), interval: time.Duration(m.settings.current().BackupInterval), lastRun: state.Backup}
+	if err != nil || destination != sitebackup.OnSite {
+		return p, err
+	}
+	hasSecond, err := m.hasSecondHost()
+	p.isAlone = !hasSecond
+	return p, err
+}
+
+func boundSince(v *volume, stored sitebackup.VolumeStatus, now time.Time) time.Time {
+	switch {
+	case !v.needsCopy:
+		return time.Time{}
+	case stored.UID != v.UID || stored.BoundSince.IsZero() || stored.BoundSince.After(now):
+		return now
+	}
+	return stored.BoundSince
+}
+
 // writeVolumes stores a record for each existing volume, from what is known about it, and deletes the other records.
 func (m *summary) writeVolumes(ctx context.Context, destination string, known map[string]sitebackup.VolumeStatus) error {
-	var in inventory // A site without a destination has no records.
-	if destination != "" {
+	var in inventory
+	if destination != sitebackup.OnSite || m.hasClaims() {
 		var err error
 		if in, err = m.source.inventory(ctx); err != nil {
 			return err
 		}
 	}
+	judge, err := m.protectionAt(destination)
+	if err != nil {
+		return err
+	}
+	volumes := in.volumes()
+	m.wantsOnSite.Store(new(!judge.isAlone && slices.ContainsFunc(volumes, func(v *volume) bool { return v.needsCopy })))
 	stored, err := records.List[sitebackup.VolumeStatus](m.runs.Records, sitebackup.VolumesPrefix)
 	if err != nil {
 		return err
@@ -172,7 +225,7 @@ func (m *summary) writeVolumes(ctx context.Context, destination string, known ma
 	for key := range stored {
 		changes[key] = nil
 	}
-	for _, v := range in.volumes() {
+	for _, v := range volumes {
 		s := history[[2]string{v.Key(), v.UID}]
 		s.Claim, s.UID, s.Describes = v.Claim, v.UID, destination
 		// Opting out ends the warning without another backup, and opting in brings the metric back.
@@ -192,6 +245,8 @@ func (m *summary) writeVolumes(ctx context.Context, destination string, known ma
 		} else if s.Reason == lacksDataReason {
 			s.Reason = "the PVC was restored after that backup: run `controld backup create`"
 		}
+		s.BoundSince = boundSince(v, stored[v.Key()].At(destination), judge.now)
+		s.Unprotected = judge.problemOf(s)
 		if changes[v.Key()] = s; s == stored[v.Key()] {
 			delete(changes, v.Key())
 		}

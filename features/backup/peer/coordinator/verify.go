@@ -34,6 +34,9 @@ func (c *coordinator) verify(ctx context.Context, id string, scheduled bool) (si
 		return strings.ToLower(rand.Text()[:10]), func(ctx context.Context, _ sitebackup.Run, p *progress) ([]string, error) {
 			defer c.summary.refresh(ctx)
 			problems, err := c.checkSets(ctx, s, selected, snapshotsOf(all), p)
+			if err == nil {
+				problems = append(problems, s.syncCopies(ctx, true)...)
+			}
 			if err != nil || len(selected) != len(all) {
 				return problems, err
 			}
