@@ -790,6 +790,13 @@ groups:
     annotations:
       summary: "A volume cannot be restored."
       description: "Correct the cause that `controld backup status` shows, or delete the PVC and restore it from another set. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodVolumeUnprotected
+    expr: max by (code, node) (tripod_health_warnings{code="volume-unprotected"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A volume has no recent copy on another host."
+      description: "Correct the cause. If the data may be lost, annotate the PVC or its namespace with backup.tripod.dev/exclude=true. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodVolumeUnstageBlocked
     expr: max by (code, node) (tripod_health_warnings{code="volume-unstage-blocked"}) > 0
     for: 15m

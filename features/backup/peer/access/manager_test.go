@@ -251,11 +251,10 @@ func TestDestination_Lifecycle(t *testing.T) {
 	})
 }
 
-func TestOpen_WithoutDestinationOrInDrill(t *testing.T) {
-	drill := &feature.Peer{Config: peer.Config{BackupDirectory: peer.BackupDirectory{Peer: "a", Path: t.TempDir()}}, Identity: peer.Identity{Alone: true}}
-	for want, p := range map[string]*feature.Peer{"set backupDirectory": {}, "--alone": drill} {
-		_, err := New(p).Open(t.Context(), sitebackup.ReadOnly)
-		wantError(t, err, want)
+func TestOpen_RefusedInDrill(t *testing.T) {
+	for _, config := range []peer.Config{{}, {BackupDirectory: peer.BackupDirectory{Peer: "a", Path: t.TempDir()}}} {
+		_, err := New(&feature.Peer{Config: config, Identity: peer.Identity{Alone: true}}).Open(t.Context(), sitebackup.ReadOnly)
+		wantError(t, err, "--alone")
 	}
 }
 
