@@ -28,14 +28,26 @@ func concurrentSingletons(h *history.History) []Violation {
 	return nil
 }
 
-// restoreAllowsOverlap reports whether a restore may have removed the pod of the older instance from the API. As
-// documented, that pod runs until its node has seen the restored state. The restore is no excuse if it said that it kept
-// the pod, or if the older instance was already running at the time of the snapshot.
+// restoreAllowsOverlap reports whether a restore may have removed the pod of the older instance from the API, while its
+// node has yet to see that. The singleton has no volume, so no hold makes a pod on another node wait for it.
+//
+// A pod always waits for one of the same name on its own node, and a restore keeps a pod that has moved since the snapshot.
+// That leaves a pod that the restoring peer cannot have known, and one that had replaced the snapshot's pod on its node.
 func restoreAllowsOverlap(h *history.History, older, newer history.SingletonSpan, at time.Time) bool {
-	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
-		return !r.KeptSingleton && older.Began.After(r.SnapshotTaken.Began) && newer.Began.After(r.Began) &&
-			mayBeRecovering(h, older.Host, r.Interval, at)
+	return older.Host != newer.Host && slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
+		removed := older.Began.After(r.Began) || !r.KeptSingleton && mayHaveReplacedInPlace(h, older, r.SnapshotTaken)
+		return removed && newer.Began.After(r.Began) && mayBeRecovering(h, older.Host, r.Interval, at)
 	})
+}
+
+// mayHaveReplacedInPlace reports whether a snapshot may have the pod of an earlier instance on the host of the given one.
+func mayHaveReplacedInPlace(h *history.History, instance history.SingletonSpan, snapshot history.Interval) bool {
+	for i := 1; i < len(h.SingletonSpans) && !h.SingletonSpans[i].Began.After(instance.Began); i++ {
+		if h.SingletonSpans[i-1].Host == instance.Host && h.SingletonSpans[i].Began.After(snapshot.Began) {
+			return true
+		}
+	}
+	return false
 }
 
 // hostRecoveryTime is how long a host without further accidents may need to boot and reach the control plane.

@@ -7,30 +7,35 @@ import (
 )
 
 func TestSingleInstance_OverlapNeedsARestoreThatRemovedThePod(t *testing.T) {
-	const overlap = "instance old on host 1 and instance new on host 2"
+	const overlap = "instance old on host 1 and instance new"
 	for _, c := range []struct {
 		name                         string
+		firstHost, newHost           int // The instance "first" acts before "old", which is on host 1.
 		oldStart, newStart, oldAgain int
 		kept, impaired               bool
 		want                         string
 	}{
-		{"a clean failover", 10, 20, 0, false, false, ""},
-		{"the old instance returns", 10, 20, 21, false, false, overlap},
-		{"before the restore", 150, 160, 205, false, false, overlap},
-		{"the restore removed the old pod", 150, 212, 213, false, false, ""},
-		{"the restore kept the old pod", 150, 212, 213, true, false, overlap},
-		{"the snapshot has the old pod", 50, 212, 213, false, false, overlap},
-		{"long after the restore", 150, 212, 300, false, false, overlap},
-		{"the old host cannot see the restore", 150, 212, 300, false, true, ""},
+		{name: "a clean failover", firstHost: 1, newHost: 2, oldStart: 10, newStart: 20},
+		{name: "the old instance returns", firstHost: 1, newHost: 2, oldStart: 10, newStart: 20, oldAgain: 21, want: overlap},
+		{name: "before the restore", firstHost: 1, newHost: 2, oldStart: 150, newStart: 160, oldAgain: 205, want: overlap},
+		{name: "the old pod had replaced the snapshot's on its node", firstHost: 1, newHost: 2, oldStart: 150, newStart: 212, oldAgain: 213},
+		{name: "the new pod is on the same node", firstHost: 1, newHost: 1, oldStart: 150, newStart: 212, oldAgain: 213, want: overlap},
+		{name: "the restore had to keep the moved pod", firstHost: 2, newHost: 2, oldStart: 150, newStart: 212, oldAgain: 213, want: overlap},
+		{name: "the pod moved during the restore", firstHost: 2, newHost: 2, oldStart: 203, newStart: 212, oldAgain: 213},
+		{name: "the restore kept the old pod", firstHost: 1, newHost: 2, oldStart: 150, newStart: 212, oldAgain: 213, kept: true, want: overlap},
+		{name: "the snapshot has the old pod", firstHost: 1, newHost: 2, oldStart: 50, newStart: 212, oldAgain: 213, want: overlap},
+		{name: "long after the restore", firstHost: 1, newHost: 2, oldStart: 150, newStart: 212, oldAgain: 300, want: overlap},
+		{name: "the old host cannot see the restore", firstHost: 1, newHost: 2, oldStart: 150, newStart: 212, oldAgain: 300, impaired: true},
 	} {
 		h := &history.History{Restores: []history.Restore{sampleRestores[0]}}
 		h.Restores[0].KeptSingleton = c.kept
 		if c.impaired {
 			h.Steps = []history.Step{{Interval: secondsInterval(190, 290), ImpairedHosts: []int{1}}}
 		}
+		h.AddSingletonRequest("first", c.firstHost, timeAtSecond(1))
 		h.AddSingletonRequest("old", 1, timeAtSecond(c.oldStart))
 		h.AddSingletonRequest("old", 1, timeAtSecond(c.oldStart+1))
-		h.AddSingletonRequest("new", 2, timeAtSecond(c.newStart))
+		h.AddSingletonRequest("new", c.newHost, timeAtSecond(c.newStart))
 		if c.oldAgain != 0 {
 			h.AddSingletonRequest("old", 1, timeAtSecond(c.oldAgain))
 		}
