@@ -88,7 +88,8 @@ func formatObservationCounts(h *history.History) string {
 	for _, count := range check.CountObservations(h) {
 		parts = append(parts, fmt.Sprintf("%d %s", count.Number, count.Name))
 	}
-	parts = append(parts, fmt.Sprintf("%d fencings", len(h.Fencings))) // A schedule need not cause any.
+	// A schedule need not cause any of these.
+	parts = append(parts, fmt.Sprintf("%d fencings, %d undeleted volumes, %d volumes read from backups", len(h.Fencings), len(h.Undeletions), len(h.VolumeRestores)))
 	return strings.Join(parts, ", ")
 }
 

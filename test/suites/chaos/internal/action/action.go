@@ -39,6 +39,8 @@ var handlersByKind = map[string]actionHandler{
 	"restore":             {(*Runner).restoreSnapshot, nil},
 	"backup":              {(*Runner).backUp, nil},
 	"restore-volume":      {(*Runner).restoreVolume, (*Runner).deleteRestoredVolume},
+	"delete-namespace":    {(*Runner).deleteNamespace, (*Runner).bringBackNamespace},
+	"delete-pvc":          {(*Runner).deleteClaim, (*Runner).bringBackClaim},
 	"rotate-certificates": {(*Runner).rotateCertificates, nil},
 	"replace-member":      {(*Runner).moveMemberToWorker, (*Runner).moveMemberBack},
 	"rejoin-member":       {(*Runner).removeMember, (*Runner).addMember},
@@ -68,6 +70,8 @@ type Runner struct {
 	// The lock "store" of the schedule keeps steps from using these fields concurrently.
 	latestSnapshot snapshotFile
 	latestBackup   backupSet
+
+	deleted deletedVolumes // guarded by the lock "archive"
 }
 
 // NewRunner returns a Runner that records its steps in the history.

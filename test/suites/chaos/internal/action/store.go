@@ -24,10 +24,14 @@ type snapshotFile struct {
 	taken history.Interval
 }
 
+func saveSnapshotScript(path string) string {
+	return "rm -f " + path + "; controld snapshot save " + path
+}
+
 func (r *Runner) takeSnapshot(ctx context.Context, step schedule.Step) error {
 	return driver.RetryCommand(ctx, func(ctx context.Context) error {
 		began := time.Now()
-		if err := r.driver.Shell(ctx, step.Host, "rm -f "+snapshotPath+"; controld snapshot save "+snapshotPath); err != nil {
+		if err := r.driver.Shell(ctx, step.Host, saveSnapshotScript(snapshotPath)); err != nil {
 			return err
 		}
 		r.latestSnapshot = snapshotFile{step.Host, history.Since(began)}

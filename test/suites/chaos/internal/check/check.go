@@ -32,6 +32,7 @@ var invariants = []struct {
 	{name: "acknowledged-writes", always: lostWrites},
 	{name: "complete-restore", always: incompleteRestores},
 	{name: "fsynced-records", always: lostRecords},
+	{name: "undeleted-records", always: recordsLostByDeletion},
 	{name: "restored-records", always: wrongVolumeRestores},
 	{name: "single-writer", always: interleavedWriters},
 	{name: "single-instance", always: concurrentSingletons, settled: silentSingleton},

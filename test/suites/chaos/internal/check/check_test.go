@@ -217,6 +217,7 @@ func TestNoNeedlessPending_DetectsAPodThatFits(t *testing.T) {
 		{"scheduled", history.Pod{Name: "p", Node: "n"}, true, 30, "", ""},
 		{"cordoned node", history.Pod{Name: "p"}, false, 30, "", ""},
 		{"volume on another node", history.Pod{Name: "p", VolumeNode: "m"}, true, 30, "", ""},
+		{"its PVC waits for a volume in the trash", history.Pod{Name: "p", AwaitsVolume: true}, true, 30, "", ""},
 		{"the API rarely answered", history.Pod{Name: "p"}, true, 60, "", "pod p"},
 	} {
 		h := &history.History{}

@@ -9,7 +9,7 @@ import (
 )
 
 // longRunningWorkloads leaves out the Jobs, and the filler pods, which any other pod may preempt.
-var longRunningWorkloads = []string{"web", "ledger", "singleton", "client", "resident"}
+var longRunningWorkloads = []string{"web", "ledger", "archive", "singleton", "client", "resident"}
 
 // interruptedPods finds a ready pod on a healthy host that was marked as not ready, restarted or deleted.
 func interruptedPods(h *history.History) (found []Violation) {

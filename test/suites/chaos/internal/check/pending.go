@@ -42,7 +42,7 @@ func schedulablePods(sample history.APISample) (pods []history.Pod) {
 		}
 	}
 	for _, pod := range sample.Pods {
-		if pod.Node == "" && !pod.Finished && slices.ContainsFunc(sample.Nodes, func(node history.Node) bool {
+		if pod.Node == "" && !pod.Finished && !pod.AwaitsVolume && slices.ContainsFunc(sample.Nodes, func(node history.Node) bool {
 			return node.Schedulable && (pod.VolumeNode == "" || pod.VolumeNode == node.Name) && requested[node.Name]+pod.MilliCPU <= node.AllocatableMilliCPU
 		}) {
 			pods = append(pods, pod)

@@ -10,23 +10,38 @@ type recordKey struct {
 // lostRecords finds fsynced records that their volume lacks. A restore excuses nothing: it does not change volumes.
 func lostRecords(h *history.History) (found []Violation) {
 	for pod, records := range h.VolumeRecordsByPod {
-		if len(records) == 0 {
-			found = append(found, Violation{Detail: "the volume of " + pod + " is empty"})
-			continue
+		found = append(found, missingRecords(h, pod, records)...)
+	}
+	return found
+}
+
+// recordsLostByDeletion finds fsynced records that did not come back with their deleted volume. No accident excuses that.
+func recordsLostByDeletion(h *history.History) (found []Violation) {
+	for _, undeletion := range h.Undeletions {
+		for _, v := range missingRecords(h, undeletion.Pod, undeletion.Records) {
+			found = append(found, newViolation(undeletion.ReadAt, "after it was deleted and brought back, %s", v.Detail))
 		}
-		present := map[recordKey]bool{}
-		for _, record := range records {
-			present[recordKey{record.Writer, record.SequenceNumber}] = true
-		}
-		// The pod goes on writing after its volume was read, so its log may have later records.
-		last := records[len(records)-1]
-		for host, log := range h.LogsByHost {
-			for _, record := range log.FsyncedRecordsByPod[pod] {
-				if record.At.Before(last.At) && !present[recordKey{record.Writer, record.SequenceNumber}] {
-					found = append(found, newViolation(record.At, "the volume of %s lacks record %d of writer %s, which was fsynced on host %d",
-						pod, record.SequenceNumber, record.Writer, host))
-					break
-				}
+	}
+	return found
+}
+
+// missingRecords returns, for each host, the first fsynced record of a pod that is not among those read from its volume.
+func missingRecords(h *history.History, pod string, records []history.VolumeRecord) (found []Violation) {
+	if len(records) == 0 {
+		return []Violation{{Detail: "the volume of " + pod + " is empty"}}
+	}
+	present := map[recordKey]bool{}
+	for _, record := range records {
+		present[recordKey{record.Writer, record.SequenceNumber}] = true
+	}
+	// The pod goes on writing after its volume was read, so its log may have later records.
+	last := records[len(records)-1]
+	for host, log := range h.LogsByHost {
+		for _, record := range log.FsyncedRecordsByPod[pod] {
+			if record.At.Before(last.At) && !present[recordKey{record.Writer, record.SequenceNumber}] {
+				found = append(found, newViolation(record.At, "the volume of %s lacks record %d of writer %s, which was fsynced on host %d",
+					pod, record.SequenceNumber, record.Writer, host))
+				break
 			}
 		}
 	}

@@ -32,11 +32,12 @@ type History struct {
 
 	SingletonSpans []SingletonSpan
 	VolumeRestores []VolumeRestore
+	Undeletions    []Undeletion
 
 	JobRequestTimeByUID map[string]time.Time // by UID, when the creation of each acknowledged Job was requested
 	Writes              []AcknowledgedWrite
 	WriteAudits         []WriteAudit
-	VolumeRecordsByPod  map[string][]VolumeRecord // the records read from each ledger pod's volume at the end
+	VolumeRecordsByPod  map[string][]VolumeRecord // the records read from each ledger and archive pod's volume at the end
 	VolumeSizesByPod    map[string][]VolumeSize   // by ledger pod; the first is from before the schedule
 	LogsByHost          map[int]WorkloadLog       // by host
 
@@ -92,19 +93,26 @@ type WriteAudit struct {
 	FoundSequenceNumbers []int
 }
 
-// VolumeRecord is a line of a ledger volume.
+// VolumeRecord is a line of a ledger or archive volume.
 type VolumeRecord struct {
 	At             time.Time
 	Writer         string // unique for each start of a container
 	SequenceNumber int
 }
 
-// VolumeRestore is the content of a ledger pod's volume, as it was restored from a backup.
+// VolumeRestore is the content of a pod's volume, as it was restored from a backup.
 type VolumeRestore struct {
 	Pod         string
 	BackupTaken Interval
 	ReadAt      time.Time
 	Records     []VolumeRecord
+}
+
+// Undeletion is the content of an archive pod's volume, after its deleted PVC was brought back and the pod wrote again.
+type Undeletion struct {
+	Pod     string
+	ReadAt  time.Time
+	Records []VolumeRecord
 }
 
 // VolumeSize compares the size that a PVC requests with that of the file system which its pod sees. Both are in KiB.
@@ -116,7 +124,7 @@ type VolumeSize struct {
 // WorkloadLog is what the pods on a host have logged to that host's disk.
 type WorkloadLog struct {
 	ReadAt              time.Time
-	FsyncedRecordsByPod map[string][]VolumeRecord // by ledger pod; a record is logged after its fsync has returned
+	FsyncedRecordsByPod map[string][]VolumeRecord // by pod; a record is logged after its fsync has returned
 	JobRuns             []JobRun
 	Connections         []Connection
 }
@@ -157,6 +165,8 @@ type Pod struct {
 	VolumeNode string // the node of its volume, if it has one
 	MilliCPU   int64
 	Finished   bool
+	// AwaitsVolume means that its PVC names a volume, but is not bound to it.
+	AwaitsVolume bool
 
 	Workload    string // the label "app"
 	Host        int    // the number of Node

@@ -16,11 +16,10 @@ import (
 	"github.com/tripod-cluster/tripod/test/suites/chaos/internal/workload"
 )
 
-// deletionCheckedCollections are the collections in which only a request may delete an object. Nodes, PersistentVolumes, Services
-// and the client pods are protected too.
+// deletionCheckedCollections are the collections in which only a request may delete an object. Nodes, PersistentVolumes, PVCs,
+// Services and the client pods are protected too.
 var deletionCheckedCollections = []string{
 	"/api/v1/namespaces",
-	"/api/v1/persistentvolumeclaims",
 	"/api/v1/namespaces/" + workload.ApplicationNamespace + "/secrets",
 	"/apis/apps/v1/deployments",
 	"/apis/apps/v1/statefulsets",
@@ -36,13 +35,14 @@ func clientPodKey(node string) string { return "the client pod on " + node }
 // apiSample collects a history.APISample.
 type apiSample struct {
 	history.APISample
-	nodeByPVC map[string]string // PVC name to the node of its volume
+	nodeByPVC         map[string]string // PVC name to the node of its volume
+	awaitsVolumeByPVC map[string]bool
 }
 
 func (o *Observer) sampleAPI(ctx context.Context) error {
 	began := time.Now()
-	s := apiSample{nodeByPVC: map[string]string{}}
-	for _, add := range []func(context.Context, *driver.Driver) error{s.addVolumes, s.addPods, s.addNodes, s.addServices, s.addDeletionCheckedCollections} {
+	s := apiSample{nodeByPVC: map[string]string{}, awaitsVolumeByPVC: map[string]bool{}}
+	for _, add := range []func(context.Context, *driver.Driver) error{s.addVolumes, s.addClaims, s.addPods, s.addNodes, s.addServices, s.addDeletionCheckedCollections} {
 		if err := add(ctx, o.driver); err != nil {
 			return err
 		}
@@ -73,6 +73,21 @@ func (s *apiSample) addVolumes(ctx context.Context, d *driver.Driver) error {
 	return nil
 }
 
+func (s *apiSample) addClaims(ctx context.Context, d *driver.Driver) error {
+	list, err := d.API.CoreV1().PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, claim := range list.Items {
+		s.addToDeletionCheck("PersistentVolumeClaim/"+claim.Name, claim.ObjectMeta)
+		s.awaitsVolumeByPVC[claim.Name] = claim.Spec.VolumeName != "" && claim.Status.Phase == corev1.ClaimPending
+		if claim.Name == workload.RestoredName { // A volume that is being restored has no PersistentVolume yet.
+			s.HostResourceOwners = append(s.HostResourceOwners, "pvc-"+string(claim.UID))
+		}
+	}
+	return nil
+}
+
 func (s *apiSample) addPods(ctx context.Context, d *driver.Driver) error {
 	list, err := d.API.CoreV1().Pods("").List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -96,6 +111,7 @@ func (s *apiSample) addPods(ctx context.Context, d *driver.Driver) error {
 		for _, volume := range p.Spec.Volumes {
 			if volume.PersistentVolumeClaim != nil {
 				pod.VolumeNode = s.nodeByPVC[volume.PersistentVolumeClaim.ClaimName]
+				pod.AwaitsVolume = s.awaitsVolumeByPVC[volume.PersistentVolumeClaim.ClaimName]
 			}
 		}
 		s.Pods = append(s.Pods, pod)
@@ -155,10 +171,6 @@ func (s *apiSample) addDeletionCheckedCollections(ctx context.Context, d *driver
 		}
 		for _, item := range list.Items {
 			s.addToDeletionCheck(strings.TrimSuffix(list.Kind, "List")+"/"+item.Name, item.ObjectMeta)
-			// A volume that is being restored has no PersistentVolume yet.
-			if list.Kind == "PersistentVolumeClaimList" && item.Name == workload.RestoredName {
-				s.HostResourceOwners = append(s.HostResourceOwners, "pvc-"+string(item.UID))
-			}
 		}
 	}
 	return nil

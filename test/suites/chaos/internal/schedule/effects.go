@@ -17,7 +17,9 @@ func (s Step) ChangedWorkloads() []string {
 	case "edit-service", "lose-second-link":
 		return []string{"web"}
 	case "drain", "restore":
-		return []string{"web", "ledger", "singleton"}
+		return []string{"web", "ledger", "archive", "singleton"}
+	case "delete-namespace", "delete-pvc":
+		return []string{"archive"}
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ type Kind struct {
 	Name                     string
 	Target                   Target
 	Arguments                []string      // a step has one of these; none if the list is empty
-	Weight                   int           // relative frequency
+	Weight                   int           // relative frequency; 0 for the deletions, which Generate adds at regular times
 	MinDuration, MaxDuration time.Duration // range of a generated step's duration
 	IsFault                  bool          // false for what an operator does on purpose
 	Disruptive               bool          // an operator action that restarts or removes daemons, or changes their certificates
@@ -37,6 +37,13 @@ type Kind struct {
 }
 
 const second = time.Second
+
+// The arguments of delete-namespace and delete-pvc.
+const (
+	Alone           = "alone"   // the step only deletes and brings back, although a backup step may overlap it
+	DuringBackup    = "backup"  // the step starts a backup, and deletes while that runs
+	UndoneByRestore = "restore" // a restore of the whole cluster brings the namespace back
+)
 
 var (
 	daemons    = []string{"controld", "noded", "containerd"}
@@ -73,16 +80,19 @@ var Kinds = []Kind{
 	{Name: "edit-manifest", Target: Peer, Weight: 2, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: hostLock("/manifests")},
 	{Name: "install-application", Target: Peer, Arguments: []string{"1", "2"}, Weight: 2, MinDuration: 10 * second, MaxDuration: 20 * second,
 		LockedResources: combineLocks(hostLock("/manifests"), fixedLocks("packages"))},
-	{Name: "snapshot", Target: Peer, Weight: 4, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: combineLocks(hostLock("/controld"), fixedLocks("store"))},
-	{Name: "restore", Disruptive: true, Weight: 5, MinDuration: 20 * second, MaxDuration: 30 * second, PrerequisiteKind: "snapshot", LockedResources: combineLocks(controlPlaneLock, fixedLocks("store"))},
+	{Name: "snapshot", Target: Peer, Weight: 4, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: combineLocks(hostLock("/controld"), fixedLocks("store", "archive"))},
+	{Name: "restore", Disruptive: true, Weight: 5, MinDuration: 20 * second, MaxDuration: 30 * second, PrerequisiteKind: "snapshot", LockedResources: restoreLock},
 	{Name: "backup", Target: Peer, Weight: 6, MinDuration: 15 * second, MaxDuration: 25 * second, LockedResources: fixedLocks("store")},
 	{Name: "restore-volume", Target: AnyHost, Weight: 6, MinDuration: 15 * second, MaxDuration: 25 * second, PrerequisiteKind: "backup", LockedResources: fixedLocks("store")},
+	{Name: "delete-namespace", Target: Peer, Arguments: []string{Alone, DuringBackup, UndoneByRestore}, MinDuration: 20 * second, MaxDuration: 50 * second,
+		LockedResources: combineLocks(deletionLock, memberLock)},
+	{Name: "delete-pvc", Target: Peer, Arguments: []string{Alone, DuringBackup}, MinDuration: 20 * second, MaxDuration: 50 * second, LockedResources: deletionLock},
 	{Name: "rotate-certificates", Disruptive: true, Target: Peer, Weight: 1, MinDuration: 5 * second, MaxDuration: 10 * second, LockedResources: combineLocks(hostLock("/controld"), fixedLocks("store"))},
 	{Name: "rejoin-member", Disruptive: true, Target: Peer, Weight: 1, MinDuration: 20 * second, MaxDuration: 30 * second,
-		LockedResources: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
+		LockedResources: combineLocks(controlPlaneLock, hostLock(""), memberLock, fixedLocks("store"))},
 	{Name: "replace-member", Disruptive: true, Target: Peer, Weight: 1, MinDuration: 30 * second, MaxDuration: 40 * second, NeedsWorker: true,
-		LockedResources: combineLocks(controlPlaneLock, hostLock(""), firstWorkerLock, fixedLocks("store"))},
-	{Name: "rejoin-node", ExpiresLease: true, Disruptive: true, Target: AnyHost, Weight: 2, MinDuration: 30 * second, MaxDuration: 40 * second, LockedResources: combineLocks(hostLock(""), fixedLocks("cordon", "store"))},
+		LockedResources: combineLocks(controlPlaneLock, hostLock(""), memberLock, firstWorkerLock, fixedLocks("store"))},
+	{Name: "rejoin-node", ExpiresLease: true, Disruptive: true, Target: AnyHost, Weight: 2, MinDuration: 30 * second, MaxDuration: 40 * second, LockedResources: combineLocks(hostLock(""), fixedLocks("cordon", "store", "archive"))},
 	{Name: "upgrade", Disruptive: true, Weight: 1, MinDuration: 120 * second, MaxDuration: 150 * second, LockedResources: fixedLocks("store", "packages")},
 	{Name: "disable-fencing", Weight: 2, MinDuration: 5 * second, MaxDuration: 40 * second, LockedResources: fixedLocks("store")},
 	// A failover chooses its host when it runs, and records its partition as a step of its own.
@@ -138,6 +148,23 @@ func controlPlaneLock(t Topology, _ Step) []string {
 	}
 	return resources
 }
+
+var restoreLock = combineLocks(controlPlaneLock, fixedLocks("store", "archive"))
+
+// deletionLock has the lock "archive". That keeps a deletion out of snapshots, whose restore would repeat it, and keeps
+// every node in the cluster, because the trash of a removed node cannot be found.
+func deletionLock(t Topology, s Step) []string {
+	switch s.Argument {
+	case DuringBackup:
+		return []string{"archive", "store"}
+	case UndoneByRestore:
+		return restoreLock(t, s)
+	}
+	return []string{"archive"}
+}
+
+// memberLock keeps the step's host a member, but allows accidents on it.
+func memberLock(_ Topology, s Step) []string { return []string{fmt.Sprintf("member/%d", s.Host)} }
 
 func combineLocks(funcs ...lockedResourcesFunc) lockedResourcesFunc {
 	return func(t Topology, s Step) []string {

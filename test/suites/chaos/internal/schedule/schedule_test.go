@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,6 +56,19 @@ func TestGenerate_IsValidAndIncludesEveryActionKind(t *testing.T) {
 	}
 }
 
+func TestGenerate_TwentyMinutesHaveEveryDeletion(t *testing.T) {
+	for _, topology := range []Topology{smallTopology, {Peers: 3, Ceph: true}, {Peers: 5, Workers: 2}} {
+		for seed := range uint64(12) {
+			steps := Generate(seed, topology, 20*time.Minute).Steps
+			for _, want := range []string{"delete-namespace alone", "delete-namespace backup", "delete-namespace restore", "delete-pvc alone", "delete-pvc backup"} {
+				if !slices.ContainsFunc(steps, func(s Step) bool { return s.Action+" "+s.Argument == want }) {
+					t.Errorf("%+v, seed %d: got no step %s, want one", topology, seed, want)
+				}
+			}
+		}
+	}
+}
+
 func TestParse_ReadsWhatFormatWrites(t *testing.T) {
 	want := Generate(3, smallTopology, 10*time.Minute)
 	for name, text := range map[string]string{
@@ -81,6 +95,12 @@ func TestParse_RejectsInvalidSchedules(t *testing.T) {
 		{"a restore while a worker is cut off", three + "0s 1s snapshot 1 -;2s 9s partition 4 both;5s 9s restore - -", ""},
 		{"a restore while a peer is cut off", three + "0s 1s snapshot 1 -;2s 9s partition 3 both;5s 9s restore - -", "holds host/3/network"},
 		{"a restore without a snapshot", three + "5s 9s restore - -", "earlier snapshot"},
+		{"a backup and a power cut during a deletion", three + "0s 9s delete-pvc 1 alone;1s 9s backup 2 -;5s 9s power-cut 1 -", ""},
+		{"a snapshot during a deletion", three + "0s 9s delete-namespace 1 alone;5s 9s snapshot 2 -", "holds archive"},
+		{"a node is removed during a deletion", three + "0s 9s delete-pvc 1 alone;5s 9s rejoin-node 4 -", "holds archive"},
+		{"two backups at once", three + "0s 9s delete-pvc 1 backup;5s 9s backup 2 -", "holds store"},
+		{"a peer is cut off before a restore undoes a deletion", three + "0s 9s delete-namespace 1 restore;5s 9s partition 3 both", "holds host/3/network"},
+		{"the peer with the namespace's snapshot is removed", three + "0s 9s delete-namespace 1 alone;5s 9s rejoin-member 1 -", "holds member/1"},
 		{"a worker replaces a peer", three + "0s 9s replace-member 1 -", ""},
 		{"no worker can replace a peer", five + "0s 9s replace-member 1 -", "needs a worker"},
 		{"a host of Ceph gets another address", "seed 1 peers 3 workers 1 ceph;0s 9s readdress 1 planned", "not possible with Ceph"},

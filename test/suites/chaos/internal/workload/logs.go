@@ -25,33 +25,45 @@ func ReadLog(ctx context.Context, d *driver.Driver, recorder *history.Recorder, 
 	return nil
 }
 
-// ReadVolumes records the content of every ledger volume. It waits for a record that is newer than the call, so that
-// the loss of the last records cannot be mistaken for an early read.
+// ReadVolumes records the content of every ledger and archive volume.
 func ReadVolumes(ctx context.Context, d *driver.Driver, recorder *history.Recorder) error {
-	began := time.Now()
+	namespaceByPod := map[string]string{}
 	for ordinal := range d.Hosts() {
-		pod := fmt.Sprintf("ledger-%d", ordinal)
-		err := driver.Retry(ctx, func(ctx context.Context) error {
-			text, err := d.Kubectl(ctx, "exec", pod, "--", "cat", "/data/records")
-			if err != nil {
-				return err
-			}
-			records := parseVolumeRecords(text)
-			if len(records) == 0 || records[len(records)-1].At.Before(began) {
-				return fmt.Errorf("pod %s writes no records", pod)
-			}
-			recorder.WithHistory(func(h *history.History) { h.VolumeRecordsByPod[pod] = records })
-			return nil
-		})
+		namespaceByPod[fmt.Sprintf("ledger-%d", ordinal)] = driver.Namespace
+	}
+	for _, pod := range ArchivePods {
+		namespaceByPod[pod] = ArchiveNamespace
+	}
+	for pod, namespace := range namespaceByPod {
+		records, err := readVolume(ctx, d, namespace, pod)
 		if err != nil {
 			return err
 		}
+		recorder.WithHistory(func(h *history.History) { h.VolumeRecordsByPod[pod] = records })
 	}
 	return nil
 }
 
-// parseVolumeRecords skips damaged lines. If such a record had been fsynced, the checker reports it as lost.
-func parseVolumeRecords(text string) (records []history.VolumeRecord) {
+// readVolume waits for a record that is newer than the call, so that the loss of the last records cannot be mistaken for an
+// early read.
+func readVolume(ctx context.Context, d *driver.Driver, namespace, pod string) (records []history.VolumeRecord, err error) {
+	began := time.Now()
+	err = driver.Retry(ctx, func(ctx context.Context) error {
+		text, err := d.Kubectl(ctx, "exec", "--namespace", namespace, pod, "--", "cat", "/data/records")
+		if err != nil {
+			return err
+		}
+		records = ParseVolumeRecords(text)
+		if len(records) == 0 || records[len(records)-1].At.Before(began) {
+			return fmt.Errorf("pod %s writes no records", pod)
+		}
+		return nil
+	})
+	return records, err
+}
+
+// ParseVolumeRecords skips damaged lines. If such a record had been fsynced, the checker reports it as lost.
+func ParseVolumeRecords(text string) (records []history.VolumeRecord) {
 	for line := range strings.Lines(text) {
 		// A record that was not fsynced when its writer failed can leave zeros, which the next record follows.
 		line = strings.TrimLeft(line, "\x00")

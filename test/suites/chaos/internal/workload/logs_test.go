@@ -30,7 +30,7 @@ func TestParseLog_RefusesADamagedLine(t *testing.T) {
 }
 
 func TestParseVolume_SkipsDamagedLines(t *testing.T) {
-	got := parseVolumeRecords("10 ab 1\n\x00\x00\n\x00\x0012 cd 1\n")
+	got := ParseVolumeRecords("10 ab 1\n\x00\x00\n\x00\x0012 cd 1\n")
 	want := []history.VolumeRecord{{At: time.Unix(10, 0), Writer: "ab", SequenceNumber: 1}, {At: time.Unix(12, 0), Writer: "cd", SequenceNumber: 1}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

@@ -1,14 +1,10 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
-	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/test/suites/chaos/internal/driver"
@@ -38,7 +34,7 @@ func ReadRestoredVolume(ctx context.Context, d *driver.Driver, host int) (record
 		if err == nil && !strings.HasSuffix(text, "end\n") {
 			return errors.New("the restored volume was not read to its end")
 		}
-		records = parseVolumeRecords(text)
+		records = ParseVolumeRecords(text)
 		return err
 	})
 	return records, err
@@ -53,20 +49,11 @@ func DeleteRestoredVolume(ctx context.Context, d *driver.Driver, recorder *histo
 	}); err != nil {
 		return err
 	}
-	recorder.WithHistory(func(h *history.History) {
-		for _, key := range []string{"PersistentVolumeClaim/" + RestoredName, "PersistentVolume/" + volume} {
-			h.Deletions = append(h.Deletions, history.Deletion{At: time.Now(), ObjectKey: key})
-		}
-	})
+	recordClaimDeletion(recorder, RestoredName, volume)
 	for _, collection := range []string{"/pods/", "/persistentvolumeclaims/"} {
 		if err := d.RetryDelete(ctx, driver.CorePath+collection+RestoredName); err != nil {
 			return err
 		}
 	}
-	return driver.Retry(ctx, func(ctx context.Context) error {
-		if _, err := d.API.CoreV1().PersistentVolumes().Get(ctx, volume, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-			return cmp.Or(err, fmt.Errorf("the restored PersistentVolume %s still exists", volume))
-		}
-		return nil
-	})
+	return AwaitVolumeDeletion(ctx, d, volume)
 }

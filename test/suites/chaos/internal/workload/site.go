@@ -30,6 +30,9 @@ const logDir = "/var/lib/chaos"
 //go:embed manifests
 var manifests embed.FS
 
+//go:embed manifests/append-records.sh
+var appendRecordsScript string
+
 // Manifest returns the named files of manifests/ as one stream, with their placeholders filled in.
 func Manifest(d *driver.Driver, names ...string) string {
 	var documents []string
@@ -44,7 +47,8 @@ func Manifest(d *driver.Driver, names ...string) string {
 	if d.Ceph {
 		class = "shared"
 	}
-	return strings.NewReplacer("STORAGE_CLASS", class, "HOST_COUNT", strconv.Itoa(d.Hosts()), "LOG_DIR", logDir, "RESIDENT_PORT", ResidentPort, "SECOND_NET", driver.SecondNet, "SINGLETON_SERVER", d.SwitchAddress(singletonPort)).
+	return strings.NewReplacer("STORAGE_CLASS", class, "HOST_COUNT", strconv.Itoa(d.Hosts()), "LOG_DIR", logDir, "APPEND_RECORDS", strconv.Quote(appendRecordsScript),
+		"RESIDENT_PORT", ResidentPort, "SECOND_NET", driver.SecondNet, "SINGLETON_SERVER", d.SwitchAddress(singletonPort)).
 		Replace(strings.Join(documents, "---\n"))
 }
 
@@ -58,7 +62,7 @@ func Deploy(ctx context.Context, d *driver.Driver) error {
 		return err
 	}
 	// The Services come first, because the client pods find them in their environment.
-	if err := d.RetryApply(ctx, Manifest(d, "network", "ledger", "singleton", "web", "filler", "client", "resident")); err != nil {
+	if err := d.RetryApply(ctx, Manifest(d, "network", "ledger", "archive", "singleton", "web", "filler", "client", "resident")); err != nil {
 		return err
 	}
 	return driver.Retry(ctx, func(ctx context.Context) error { return checkWorkloadsReady(ctx, d) })
@@ -87,7 +91,7 @@ func checkWorkloadsReady(ctx context.Context, d *driver.Driver) error {
 			return fmt.Errorf("deployment %s has %d pods, %d updated and %d ready, want %d", deployment.Name, s.Replicas, s.UpdatedReplicas, s.ReadyReplicas, want)
 		}
 	}
-	sets, err := apps.StatefulSets(driver.Namespace).List(ctx, metav1.ListOptions{})
+	sets, err := apps.StatefulSets("").List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
@@ -108,9 +112,12 @@ func checkWorkloadsReady(ctx context.Context, d *driver.Driver) error {
 	return jobsFinished(ctx, d)
 }
 
-// Reset removes the site and the logs of an earlier run on the same fleet.
+// Reset removes the site, the deleted volumes and the logs of an earlier run on the same fleet.
 func Reset(ctx context.Context, d *driver.Driver) error {
 	if err := Remove(ctx, d); err != nil {
+		return err
+	}
+	if _, err := d.RetryOnPeers(ctx, "controld volume erase --all --yes"); err != nil {
 		return err
 	}
 	for _, host := range d.AllHosts() {
@@ -121,18 +128,23 @@ func Reset(ctx context.Context, d *driver.Driver) error {
 	return nil
 }
 
-// Remove deletes the site's namespace, and waits until it and its PersistentVolumes are gone.
+// Remove deletes the site's namespaces, and waits until they and their PersistentVolumes are gone.
 func Remove(ctx context.Context, d *driver.Driver) error {
-	if err := d.RetryDelete(ctx, driver.CorePath); err != nil {
-		return err
+	namespaces := []string{driver.Namespace, ArchiveNamespace}
+	for _, name := range namespaces {
+		if err := d.RetryDelete(ctx, "/api/v1/namespaces/"+name); err != nil {
+			return err
+		}
 	}
 	return driver.Retry(ctx, func(ctx context.Context) error {
-		namespace, err := d.API.CoreV1().Namespaces().Get(ctx, driver.Namespace, metav1.GetOptions{})
-		if err == nil {
-			return fmt.Errorf("namespace %s still exists: %v", namespace.Name, namespace.Status.Conditions)
-		}
-		if !apierrors.IsNotFound(err) {
-			return err
+		for _, name := range namespaces {
+			namespace, err := d.API.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
+			if err == nil {
+				return fmt.Errorf("namespace %s still exists: %v", namespace.Name, namespace.Status.Conditions)
+			}
+			if !apierrors.IsNotFound(err) {
+				return err
+			}
 		}
 		volumes, err := d.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
 		if err == nil && len(volumes.Items) > 0 {

@@ -1,5 +1,4 @@
-# Each pod appends numbered records to its volume, and logs a record on the host once its fsync has returned. The
-# shell is PID 1 and ignores SIGTERM, so it writes until it is killed: a successor that starts too early interleaves.
+# Each pod runs append-records.sh on a volume of its own.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: ledger}
@@ -19,18 +18,7 @@ spec:
       containers:
       - name: ledger
         image: tripod.local/client:1
-        command:
-        - sh
-        - -c
-        - |
-          writer=$(cut -c1-8 /proc/sys/kernel/random/uuid) number=0
-          while :; do
-            number=$((number + 1))
-            record="$(date +%s) $writer $number"
-            echo "$record" >>/data/records && dd if=/dev/null of=/data/records conv=notrunc,fsync 2>/dev/null &&
-              echo "record $record $HOSTNAME" >>/log/workloads
-            sleep 0.5
-          done
+        command: [sh, -c, APPEND_RECORDS]
         resources: {requests: {cpu: 20m}}
         volumeMounts: [{name: data, mountPath: /data}, {name: log, mountPath: /log}]
       volumes: [{name: log, hostPath: {path: LOG_DIR, type: DirectoryOrCreate}}]
