@@ -85,4 +85,7 @@ type View struct {
 	// MountID is set if the volume's file system was mounted and frozen. Until the host restarts, no other mount has the
 	// same ID. Between two views with the same ID, no write can have lost its update of the file's change time.
 	MountID string
+	// Check, if set, returns an error if the view has lost its content, as a snapshot does when it runs out of space.
+	// What was read before such an error is not a backup.
+	Check func(context.Context) error
 }

@@ -157,6 +157,11 @@ func (b backup) upload(ctx context.Context, volume sitebackup.BackupVolume, view
 	repository.Progress = func(p sitebackup.Progress) { b.progress.update(volume.Handle, p) }
 	options := restic.VolumeOptions{Tag: b.job.Set, Parent: b.parents.find(volume.Parent, view), Live: view.Method == sitebackup.MethodLive}
 	data, footprint, err := transfer.Backup(ctx, repository, view, options)
+	if view.Check != nil && ctx.Err() == nil && !errors.Is(err, sitebackup.ErrFull) {
+		if lost := view.Check(ctx); lost != nil {
+			return sitebackup.Data{}, sitebackup.Footprint{}, lost
+		}
+	}
 	if err == nil {
 		b.parents.replace(volume.Parent, restic.Parent{Snapshot: data.Snapshot, From: capture.Time, To: capture.Time.Add(capture.Pause)}, view)
 	}
