@@ -39,6 +39,10 @@ func TestUdevRules_HideVolumesAndNothingElse(t *testing.T) {
 	}{
 		{"{loop/backing_file}", "/var/lib/noded/disks/volumes/pvc-0a1b-1/disk", true},
 		{"{loop/backing_file}", "/srv/volumes/machine/disk", false},
+		{"{loop/backing_file}", "/var/lib/noded/disks/.new-backup-123/disk", true},
+		{"{dm/name}", "tripod.loop3", true},
+		{"{dm/name}", "tripod.loop4.snapshot", true},
+		{"{dm/name}", "tripod-root", false},
 		{"{DM_LV_NAME}", "vol-pvc-0a1b", true},
 		{"{DM_LV_NAME}", "trash-pvc-0a1b", true},
 		{"{DM_LV_NAME}", "vol-root", false},
