@@ -26,7 +26,7 @@ type Pool interface {
 // Source is a locked volume.
 type Source struct {
 	Volume disks.Volume
-	// Device is open until Unlock is called. It is nil if the volume is not attached.
+	// Device is open until Unlock is called. It is nil if nothing else has attached the volume.
 	Device *os.File
 	// SectorBytes is the sector size of a raw block volume that is not attached, or 0 if it has none yet.
 	SectorBytes int
@@ -45,7 +45,9 @@ type Copy interface {
 	// Take captures the content of the source, which must still be locked.
 	Take(context.Context) error
 	// Open returns a device that can be mounted together with the source.
-	Open(context.Context) (disks.Device, error)
+	Open(context.Context) (*os.File, error)
+	// Check returns an error if the copy has lost its content since Take, as a snapshot does when it runs out of space.
+	Check(context.Context) error
 	Remove(context.Context) error
 }
 

@@ -46,6 +46,11 @@ func isDevice(path string, device uint64) bool {
 	return unix.Stat(path, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFBLK && st.Rdev == device
 }
 
+// IsMountOf reports whether a mount is of the file system on a device. btrfs reports an anonymous device number.
+func IsMountOf(m *mountinfo.Info, device uint64) bool {
+	return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) == device || m.FSType == "btrfs" && isDevice(m.Source, device)
+}
+
 // Root is the open root directory of the file system on a device.
 type Root struct {
 	*os.File
@@ -55,8 +60,7 @@ type Root struct {
 // OpenRoot returns nil if the device has no accessible mount on this host.
 func OpenRoot(device uint64) (*Root, error) {
 	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
-		matches := unix.Mkdev(uint32(m.Major), uint32(m.Minor)) == device || m.FSType == "btrfs" && isDevice(m.Source, device)
-		return !matches || m.Root != "/", false
+		return !IsMountOf(m, device) || m.Root != "/", false
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read the mount table: %w", err)

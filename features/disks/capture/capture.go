@@ -28,7 +28,7 @@ func (d *Driver) Capture(ctx context.Context, req sitebackup.CaptureRequest) (si
 	g := new(group)
 	c, err := d.capture(ctx, g, req)
 	if errors.Is(err, freeze.ErrTimeout) {
-		err = fmt.Errorf("the volumes cannot be captured within backupFreezeTimeout (%v): raise it in controld.yaml on one peer and run `systemctl reload controld`, use a pool on xfs or thin LVM, "+
+		err = fmt.Errorf("the volumes cannot be captured within backupFreezeTimeout (%v): raise it in controld.yaml on one peer and run `systemctl reload controld`, restart the pod on a host with the kernel module dm-snapshot, "+
 			"or write a dump with a backup hook and annotate the PVC with %s=true", req.FreezeTimeout, sitebackup.LiveCopyAnnotation)
 	}
 	if err != nil {
@@ -43,9 +43,6 @@ func (d *Driver) capture(ctx context.Context, g *group, req sitebackup.CaptureRe
 		return c, err
 	}
 	roots, pausePods := freezeTargets(inUse)
-	if !pausePods {
-		req.Cgroups = nil
-	}
 	if len(inUse) > 0 {
 		if g.freezer, err = freeze.Start(ctx, d.dir, roots, d.systemdScope, d.log); err != nil {
 			return c, err
@@ -59,9 +56,16 @@ func (d *Driver) capture(ctx context.Context, g *group, req sitebackup.CaptureRe
 			return c, err
 		}
 	}
-	// What is flushed now does not lengthen the pause.
-	if err := inParallel(inUse, (*volume).flush); err != nil {
+	busy, err := flushBeforeFreeze(inUse, (*volume).flush)
+	if err != nil {
 		return c, err
+	}
+	for _, v := range busy {
+		g.freezer.Skip(v.root.Device)
+		v.view.MountID = ""
+	}
+	if !pausePods && (len(busy) == 0 || len(inUse) == 1) {
+		req.Cgroups = nil
 	}
 	c.Time = time.Now()
 	if len(inUse) > 0 {

@@ -20,7 +20,8 @@ import (
 var volumeFormats = append([]string{""}, disks.FileSystems...)
 
 func TestCapture_KeepsContentOfVolumeInUse(t *testing.T) {
-	for poolFS, method := range map[string]sitebackup.Method{"ext4": sitebackup.MethodCopy, "xfs": sitebackup.MethodSnapshot, "btrfs": sitebackup.MethodSnapshot} {
+	for _, poolFS := range disks.FileSystems {
+		method := poolMethod(poolFS)
 		for _, fsType := range volumeFormats {
 			t.Run("pool="+poolFS+",volume="+fsType, func(t *testing.T) {
 				f := newFixture(t, poolFS)
@@ -80,8 +81,8 @@ func TestCapture_UnusedVolumeHasNoTimeLimit(t *testing.T) {
 	f, req := newFixture(t, "ext4"), request("v")
 	f.create("v", "ext4")
 	req.FreezeTimeout, req.Volumes[0].Live = time.Nanosecond, true
-	if c := f.mustCapture(req); c.Pause != 0 || c.Views[0].Method != sitebackup.MethodCopy {
-		t.Errorf("got %+v, want a copy without a pause", c)
+	if c := f.mustCapture(req); c.Pause != 0 || c.Views[0].Method != poolMethod("ext4") {
+		t.Errorf("got %+v, want a capture without a pause", c)
 	}
 	if v, err := f.pool.Volume("v"); err != nil || !v.Blank {
 		t.Errorf("got %+v, %v, want the volume still blank", v, err)
@@ -135,6 +136,7 @@ func (c copyWithWriter) Take(ctx context.Context) error {
 }
 
 func TestTake_RejectsUnmountedVolumeThatChanged(t *testing.T) {
+	hideMapper(t)
 	for _, fsType := range []string{"", "ext4"} {
 		f := newFixture(t, "ext4")
 		f.create("v", fsType)
@@ -234,6 +236,7 @@ func TestCapture_PodCanUnmountALiveVolumeDuringTheUpload(t *testing.T) {
 }
 
 func TestCapture_CopiesOnlyBlocksInUse(t *testing.T) {
+	hideMapper(t)
 	f, req := newFixture(t, "ext4"), request("v")
 	path, content := f.createAndUse("v", "ext4"), strings.Repeat("data", mib/2+1)
 	deleted, err := os.Create(path + "/deleted")

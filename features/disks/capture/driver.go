@@ -1,8 +1,9 @@
 // Package capture gives backups a crash-consistent view of local volumes, and fills new volumes during a restore.
 //
-// A directory pool captures a volume with a reflink, or else by copying its data, while its file system is frozen. LVM
-// takes a snapshot and freezes the file system itself. The pods' containers are paused where file systems cannot be
-// frozen together: for raw block volumes, and for an LVM volume that is captured with other volumes.
+// A directory pool captures a volume with a reflink or a device-mapper snapshot, or else by copying its data, while its
+// file system is frozen. LVM takes a snapshot and freezes the file system itself. The pods' containers are paused where
+// file systems cannot be frozen together: for raw block volumes, and for an LVM volume or a busy one (flush.go) that is
+// captured with other volumes.
 package capture
 
 import (

@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/disks/disktest"
 	"github.com/tripod-cluster/tripod/features/disks/filesystem"
 	"github.com/tripod-cluster/tripod/features/disks/images"
+	"github.com/tripod-cluster/tripod/features/disks/mapper"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 )
@@ -55,6 +56,22 @@ func newFixture(t *testing.T, poolFS string) *fixture {
 		}
 	})
 	return f
+}
+
+// poolMethod returns the method of a pool on poolFS, which depends on the kernel.
+func poolMethod(poolFS string) sitebackup.Method {
+	if poolFS == "ext4" && mapper.Available() != nil {
+		return sitebackup.MethodCopy
+	}
+	return sitebackup.MethodSnapshot
+}
+
+// hideMapper makes a pool on ext4 copy its volumes, as on a kernel without the device mapper.
+func hideMapper(t *testing.T) {
+	if mapper.Available() == nil {
+		check(t, unix.Mount("none", "/dev/mapper", "tmpfs", 0, ""))
+		t.Cleanup(func() { check(t, unix.Unmount("/dev/mapper", 0)) })
+	}
 }
 
 func (f *fixture) create(name, fsType string) {

@@ -1,14 +1,15 @@
 package capture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/disks/backuppool"
 	"github.com/tripod-cluster/tripod/features/disks/blockdev"
@@ -24,7 +25,7 @@ type volume struct {
 	root         *blockdev.Root  // nil unless the source is mounted
 	copy         backuppool.Copy // nil if the live files are read
 	estimate     time.Duration
-	copyDevice   disks.Device
+	copyDevice   *os.File
 	mounted      bool
 	view         sitebackup.View
 }
@@ -143,7 +144,7 @@ func (v *volume) take(ctx context.Context) error {
 		return err
 	}
 	if after != before {
-		return fmt.Errorf("%s was written to while it was copied: stop what uses it outside its pods and %w, or use a pool on xfs or thin LVM",
+		return fmt.Errorf("%s was written to while it was copied: stop what uses it outside its pods and %w, or restart its pods on a host with the kernel module dm-snapshot",
 			v.source.Device.Name(), sitebackup.ErrDisturbed)
 	}
 	return nil
@@ -159,6 +160,12 @@ func (v *volume) unlockSource() {
 
 func (v *volume) openView(ctx context.Context) (err error) {
 	if v.copy != nil {
+		v.view.Check = v.copy.Check
+		defer func() {
+			if err != nil { // A snapshot that has run out of space explains the failure best.
+				err = cmp.Or(v.copy.Check(ctx), err)
+			}
+		}()
 		if v.copyDevice, err = v.copy.Open(ctx); err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/features/disks/backuppool"
+	"github.com/tripod-cluster/tripod/features/disks/blockdev"
 )
 
 // topmostMountAt returns the topmost mount on path, or nil if path is not a mount point.
@@ -45,8 +46,7 @@ func isMountOf(mount *mountinfo.Info, dev disks.Device) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// btrfs reports an anonymous device number, so compare the mount source.
-	if mount.Major == int(major) && mount.Minor == int(minor) || mount.Source == dev.Name() && mount.FSType == "btrfs" {
+	if blockdev.IsMountOf(mount, unix.Mkdev(major, minor)) {
 		return true, nil
 	}
 	var st unix.Stat_t

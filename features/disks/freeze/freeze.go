@@ -122,6 +122,11 @@ func (p *Process) receive(ctx context.Context) error {
 	}
 }
 
+// Skip keeps During from freezing the file system on a device.
+func (p *Process) Skip(device uint64) {
+	p.devices = slices.DeleteFunc(p.devices, func(d uint64) bool { return d == device })
+}
+
 // pausing admits one call of During with pods at a time, because the first to finish would resume a pod under the other.
 var pausing = make(chan struct{}, 1)
 

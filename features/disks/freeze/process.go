@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -16,7 +17,7 @@ import (
 )
 
 // processArgument selects the freeze process. The following arguments are the numbers of the devices whose root directories
-// are the descriptors from 3 on. It replies on stdout when it is ready, when it has frozen them and the cgroups of the first
+// are the descriptors from 3 on. It replies on stdout when it is ready, when it has frozen the devices and cgroups of the first
 // request on stdin, and when it has thawed. A second request, the end of stdin or the timeout makes it thaw.
 const processArgument = "internal-freeze-volumes"
 
@@ -68,6 +69,13 @@ func serve(roots []blockdev.Root) {
 		}
 		return
 	}
+	roots = slices.DeleteFunc(roots, func(root blockdev.Root) bool {
+		skipped := !slices.Contains(req.Devices, root.Device)
+		if skipped {
+			root.Close()
+		}
+		return skipped
+	})
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, req.Timeout)

@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/disks/backuppool"
 	"github.com/tripod-cluster/tripod/features/disks/filesystem"
 	"github.com/tripod-cluster/tripod/features/disks/loop"
+	"github.com/tripod-cluster/tripod/features/disks/mapper"
 )
 
 const backupDirPrefix = ".new-backup-"
@@ -37,20 +37,48 @@ func (p *Pool) LockSource(ctx context.Context, name string) (_ backuppool.Source
 	if err := errors.Join(readErr, m.Fill.CheckUsable(name), p.thawOnce()); err != nil {
 		return backuppool.Source{}, err
 	}
-	device, err := loop.Find(f)
+	d, err := findDevice(f)
 	if err != nil {
 		return backuppool.Source{}, err
 	}
-	c := &backupCopy{pool: p, source: f, meta: m, size: size, reflink: p.checkReflink() == nil, wanted: context.Background()}
-	s := backuppool.Source{Volume: m.toVolume(name, size), SectorBytes: m.SectorSize, Snapshots: c.reflink, Reserve: c.reserve}
-	var release func()
-	if device != nil {
-		s.Device, release = device.File, func() { device.Close() }
-	} else {
-		c.wanted, release = p.runningCopies.register(name)
+	s := backuppool.Source{Volume: m.toVolume(name, size), SectorBytes: m.SectorSize}
+	if d != nil {
+		s.Device = d.File
+	} else if p.wantsMappings() { // A snapshot needs neither the time nor the space of a copy.
+		if d, err = p.attach(ctx, name, m); err != nil {
+			return backuppool.Source{}, err
+		}
 	}
-	s.Unlock = sync.OnceFunc(func() { release(); done() })
+	wanted, unregister := context.Background(), func() {}
+	if s.Device == nil {
+		wanted, unregister = p.runningCopies.register(name)
+	}
+	if p.canSnapshot(ctx, name, d) {
+		s.Snapshots, s.Reserve = true, (&backupSnapshot{pool: p, volume: name, image: f, meta: m, size: size}).reserve
+	} else {
+		c := &backupCopy{pool: p, source: f, meta: m, size: size, reflink: p.checkReflink() == nil, wanted: wanted}
+		s.Snapshots, s.Reserve = c.reflink, c.reserve
+	}
+	s.Unlock = sync.OnceFunc(func() {
+		unregister()
+		if d != nil {
+			d.Close()
+		}
+		done()
+	})
 	return s, nil
+}
+
+// canSnapshot reports whether the device mapper can take a snapshot of a device, which may be nil.
+func (p *Pool) canSnapshot(ctx context.Context, name string, d *device) bool {
+	if d == nil || !d.isMapped() {
+		return false
+	}
+	err := mapper.SnapshotsAvailable(ctx)
+	if err != nil {
+		p.cfg.Log.Warn("cannot take a snapshot of a volume; its writes pause while the backup copies it", "volume", name, "err", err)
+	}
+	return err == nil
 }
 
 // backupCopy is a sparse image in a temporary directory, which Keep leaves alone while the pool's directory is locked.
@@ -154,7 +182,7 @@ func (c *backupCopy) Take(ctx context.Context) error {
 	})
 }
 
-func (c *backupCopy) Open(ctx context.Context) (disks.Device, error) {
+func (c *backupCopy) Open(ctx context.Context) (*os.File, error) {
 	if err := filesystem.CheckLogReplayed(c.meta.FSType, c.file); err != nil {
 		return nil, err
 	}
@@ -169,8 +197,10 @@ func (c *backupCopy) Open(ctx context.Context) (disks.Device, error) {
 	if err != nil {
 		return nil, fmt.Errorf("attach the copy: %w", err)
 	}
-	return d, nil
+	return d.File, nil
 }
+
+func (*backupCopy) Check(context.Context) error { return nil }
 
 func (c *backupCopy) Remove(context.Context) error {
 	defer c.lock.unlock()

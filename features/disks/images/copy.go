@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/api/disks"
@@ -218,7 +217,7 @@ func copyData(ctx context.Context, dst, src *os.File) error {
 	})
 }
 
-// flush writes the cached data of the image file's mounted file system, or of its loop device, to the file.
+// flush writes the cached data of the image file's mounted file system, or of its device, to the file.
 func flush(f *os.File) error {
 	dir, err := openMountRoot(f, "")
 	if err != nil {
@@ -228,7 +227,7 @@ func flush(f *os.File) error {
 		defer dir.Close()
 		return unix.Syncfs(int(dir.Fd()))
 	}
-	d, err := loop.Find(f)
+	d, err := findDevice(f)
 	if d == nil {
 		return err
 	}
@@ -239,12 +238,12 @@ func flush(f *os.File) error {
 // openMountRoot opens the root directory of the file system in the image file. It returns nil if the file system is not
 // mounted on this host, or if fs is set and the type differs.
 func openMountRoot(f *os.File, fs string) (*blockdev.Root, error) {
-	d, err := loop.Find(f)
+	d, err := findDevice(f)
 	if d == nil {
 		return nil, err
 	}
 	defer d.Close()
-	on, err := deviceMounts(d)
+	on, err := d.mounts()
 	if len(on) == 0 || fs != "" && on[0].FSType != fs {
 		return nil, err
 	}
@@ -253,30 +252,6 @@ func openMountRoot(f *os.File, fs string) (*blockdev.Root, error) {
 		return nil, err
 	}
 	return blockdev.OpenRoot(number)
-}
-
-// deviceMountPoint returns a mount point of the device, or "" if it is not mounted.
-func deviceMountPoint(d *loop.Device) (string, error) {
-	on, err := deviceMounts(d)
-	if len(on) == 0 {
-		return "", err
-	}
-	return on[0].Mountpoint, nil
-}
-
-func deviceMounts(d *loop.Device) ([]*mountinfo.Info, error) {
-	major, minor, err := d.Number()
-	if err != nil {
-		return nil, err
-	}
-	on, err := mountinfo.GetMounts(func(i *mountinfo.Info) (skip, stop bool) {
-		is := i.Major == int(major) && i.Minor == int(minor) || i.Source == d.Name() // btrfs reports an anonymous device number
-		return !is, is
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the mount table: %w", err)
-	}
-	return on, nil
 }
 
 // Snapshots lists the pool's snapshots.

@@ -46,7 +46,10 @@ func (p *Pool) BeginFill(ctx context.Context, name string, sectorBytes int) (dis
 		return v, nil, fmt.Errorf("prepare volume %s for a restore: %w", name, err)
 	}
 	d, err := p.attach(ctx, name, m)
-	return v, d, err
+	if err != nil {
+		return v, nil, err
+	}
+	return v, d, nil
 }
 
 // eraseImage gives an image the content of a new volume.

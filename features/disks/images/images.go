@@ -1,6 +1,6 @@
 // Package images is the storage backend for directory pools. Each volume is an image file that is attached to a loop
 // device while it is in use. This enforces the volume's size on any host file system: its blocks are reserved at
-// creation, and a full volume affects no other.
+// creation, and a full volume affects no other. Without reflinks, a device-mapper device on top allows snapshots for backups.
 //
 //	pool.json                 the pool's ID
 //	volumes/NAME/disk         the image file
@@ -61,6 +61,8 @@ type Pool struct {
 	thawAfterCrash sync.Once // thaws file systems that a crash left frozen
 
 	backupBytes      atomic.Int64 // promised to the copies of backups, and not yet allocated
+	backupSnapshots  sync.Map     // the running *backupSnapshot of each volume, by the volume's name
+	devicesTidy      atomic.Bool  // false until tidyDevices has succeeded
 	runningCopies    runningCopies
 	snapshotUnsharer snapshotUnsharer
 	trashExpiry      disks.TrashExpiry

@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/disks/backuppool"
 	"github.com/tripod-cluster/tripod/features/disks/filesystem"
 	"github.com/tripod-cluster/tripod/features/disks/loop"
+	"github.com/tripod-cluster/tripod/features/disks/mapper"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
@@ -352,10 +353,12 @@ func (p *Pool) deleteVolume(ctx context.Context, name string, precondition, remo
 	return remove()
 }
 
+// detachTimeout is ample for the kernel to free a device after it was unmounted.
+const detachTimeout = 2 * time.Second
+
 // waitUntilDetached fails if the image file keeps its loop device.
 func waitUntilDetached(ctx context.Context, name string, f *os.File) error {
-	// The kernel frees a device shortly after it was unmounted.
-	for timeout := time.After(2 * time.Second); ; {
+	for timeout := time.After(detachTimeout); ; {
 		d, err := loop.Find(f)
 		if err != nil {
 			return err
@@ -370,7 +373,10 @@ func waitUntilDetached(ctx context.Context, name string, f *os.File) error {
 		case <-timeout:
 		case <-ctx.Done():
 		}
-		return disks.Errorf(disks.FailedPrecondition, "volume %s is in use: %s", name, describeDeviceHolders("/sys/block", d.Name()))
+		if mapper.HasSnapshot(d.Name()) {
+			return disks.Errorf(disks.FailedPrecondition, "volume %s is in use until a backup has read it", name)
+		}
+		return disks.Errorf(disks.FailedPrecondition, "volume %s is in use: %s", name, describeDeviceHolders("/sys/block", mapper.Top(d.Name())))
 	}
 }
 
@@ -407,7 +413,7 @@ func (p *Pool) removeImageDir(dir string) error {
 	return nil
 }
 
-// Grow expands a volume and, if it is attached, its loop device.
+// Grow expands a volume and, if it is attached, its device.
 func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.Volume, error) {
 	done, err := p.lockNameAndDir(ctx, "expanded", "volumes", name)
 	if err != nil {
@@ -438,7 +444,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 	if err := f.Sync(); err != nil {
 		return disks.Volume{}, fmt.Errorf("pool %s: grow %s: %w", p.cfg.Name, name, err)
 	}
-	d, err := loop.Find(f)
+	d, err := findDevice(f)
 	if err != nil {
 		return disks.Volume{}, err
 	}
@@ -451,7 +457,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 	return m.toVolume(name, size), nil
 }
 
-// Open returns the volume's loop device, attaching one if necessary.
+// Open returns the volume's device, attaching one if necessary.
 func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 	p.runningCopies.cancel(name)
 	done, err := p.lockNameAndDir(ctx, "opened", "volumes", name)
@@ -466,7 +472,11 @@ func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 	if err := m.Fill.CheckUsable(name); err != nil {
 		return nil, err
 	}
-	return p.attach(ctx, name, m)
+	d, err := p.attach(ctx, name, m)
+	if err != nil {
+		return nil, err
+	}
+	return d, nil
 }
 
 // Inspect opens the device of an attached volume read-only. Unlike Open, it works while a backup has locked the volume.
@@ -476,15 +486,15 @@ func (p *Pool) Inspect(name string) (disks.Device, error) {
 		return nil, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	defer f.Close()
-	d, err := loop.Find(f)
+	d, err := findDevice(f)
 	if d == nil {
 		return nil, errors.Join(err, disks.Errorf(disks.NotFound, "volume %s is not attached", name))
 	}
 	return d, nil
 }
 
-// attach returns the loop device of a volume that the caller has locked.
-func (p *Pool) attach(ctx context.Context, name string, m imageMetadata) (disks.Device, error) {
+// attach returns the device of a volume that the caller has locked.
+func (p *Pool) attach(ctx context.Context, name string, m imageMetadata) (*device, error) {
 	f, err := os.OpenFile(p.path("volumes", name, "disk"), os.O_RDWR, 0)
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
@@ -497,39 +507,45 @@ func (p *Pool) attach(ctx context.Context, name string, m imageMetadata) (disks.
 	if err != nil {
 		return nil, fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err)
 	}
-	d, err := loop.AttachWithSectorSize(ctx, f, sectorSize, rejectStaleMount)
+	l, err := loop.AttachWithSectorSize(ctx, f, sectorSize, rejectStaleMount)
 	if err != nil {
 		return nil, fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err)
+	}
+	d, err := deviceOn(l)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err), l.Close())
+	}
+	if err := p.addMapping(ctx, name, d); err != nil {
+		return nil, errors.Join(fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err), d.Close())
 	}
 	return d, nil
 }
 
 // rejectStaleMount returns an error if the volume is still mounted from the image file that it had before its pool was
 // moved. Writes to that mount do not reach the current file.
-func rejectStaleMount(d *loop.Device) error {
-	on, err := deviceMountPoint(d)
-	if err != nil || on == "" { // the device is unused, or belongs to another host that shares this kernel
-		return err
-	}
-	return disks.Errorf(disks.FailedPrecondition, "the volume is mounted on %s from an image file that has been moved or deleted: data written there exists only on %s; copy what you need and unmount it", on, d.Name())
-}
-
-// Release lets the kernel detach the volume's loop device when its last user closes it.
-func (p *Pool) Release(ctx context.Context, name string) error {
-	f, done, err := p.lockAndOpenImage(ctx, "released", name)
+func rejectStaleMount(l *loop.Device) error {
+	d, err := deviceOn(l)
 	if err != nil {
 		return err
 	}
-	defer done()
-	if f == nil {
-		return nil
+	if d.mapping != nil {
+		defer d.mapping.Close()
 	}
-	d, err := loop.Find(f)
-	if d == nil {
+	mounts, err := d.mounts()
+	if len(mounts) == 0 { // the device is unused, or belongs to another host that shares this kernel
 		return err
 	}
-	defer d.Close()
-	return d.Hold(false)
+	return disks.Errorf(disks.FailedPrecondition, "the volume is mounted on %s from an image file that has been moved or deleted: data written there exists only on %s; copy what you need and unmount it", mounts[0].Mountpoint, d.Name())
+}
+
+// Release lets the kernel detach the volume's device when its last user closes it.
+func (p *Pool) Release(ctx context.Context, name string) error {
+	return p.withDevice(ctx, "released", name, func(d *device) error {
+		if err := d.Hold(false); err != nil || !mapper.HasSnapshot(d.loop.Name()) {
+			return err
+		}
+		return p.tidy(ctx, name, d) // `noded reset` does not call Keep.
+	})
 }
 
 // reserveHoles reallocates blocks that the file has lost. The kernel may free blocks that hold only zeros.
@@ -553,15 +569,15 @@ func (p *Pool) reserveHolesOf(kind, name string, m imageMetadata) error {
 	return errors.Join(p.reserveHoles(f, m), f.Close())
 }
 
-// Keep removes volumes that a crash left partly created or deleted, erases expired ones in the trash, and reallocates
-// blocks that volumes have lost.
+// Keep removes what a crash left of devices and of partly created or deleted volumes, erases expired volumes in the trash,
+// and reallocates blocks that volumes have lost.
 func (p *Pool) Keep(ctx context.Context) error {
 	dir, err := p.lockDir()
 	if err != nil {
 		return err
 	}
 	defer dir.unlock()
-	errs := []error{p.thawOnce()}
+	errs := []error{p.thawOnce(), p.tidyDevices(ctx)}
 	// The exclusive lock proves that no operation is in progress.
 	if err := unix.Flock(int(dir.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
 		left, _ := filepath.Glob(p.path(".new-*"))

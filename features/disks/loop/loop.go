@@ -261,6 +261,9 @@ func (d *Device) SectorSize() (int, error) {
 	return int(size), nil
 }
 
+// Held reports whether Hold(true) was in effect when the device was opened.
+func (d *Device) Held() bool { return d.info.Flags&unix.LO_FLAGS_AUTOCLEAR == 0 }
+
 // Hold sets whether the device stays attached after its last user closes it.
 func (d *Device) Hold(stay bool) error {
 	info, err := unix.IoctlLoopGetStatus64(int(d.Fd()))

@@ -3,11 +3,11 @@ package lvm
 import (
 	"context"
 	"errors"
+	"os"
 	"strconv"
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/features/disks/backuppool"
 	"github.com/tripod-cluster/tripod/features/disks/filesystem"
 )
@@ -103,7 +103,7 @@ func (c *backupSnapshot) Take(ctx context.Context) error {
 	return err
 }
 
-func (c *backupSnapshot) Open(ctx context.Context) (disks.Device, error) {
+func (c *backupSnapshot) Open(ctx context.Context) (*os.File, error) {
 	d, err := c.pool.openDevice(ctx, c.name)
 	if err != nil {
 		return nil, err
@@ -114,8 +114,11 @@ func (c *backupSnapshot) Open(ctx context.Context) (disks.Device, error) {
 	if err := filesystem.AssignNewUUID(ctx, c.source.fs, d.Name()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	return d, nil
+	return d.File, nil
 }
+
+// Check leaves it to the reader to notice a snapshot that has filled up, because all its reads fail.
+func (*backupSnapshot) Check(context.Context) error { return nil }
 
 func (c *backupSnapshot) Remove(ctx context.Context) error {
 	defer c.unlock()

@@ -41,7 +41,7 @@ func TestGroup_BackupSnapshotIsTemporary(t *testing.T) {
 				noError(t, c.Take(ctx))
 				source.Unlock()
 				replaceFirstByte(t, opened(p.Open(ctx, name)), byte(i), byte(i+1))
-				replaceFirstByte(t, opened(c.Open(ctx)), byte(i), 9)
+				replaceFirstByte(t, &device{must[*os.File](t)(c.Open(ctx))}, byte(i), 9)
 				if got, err := p.Snapshots(); len(got) != 0 || err != nil {
 					t.Errorf("got the snapshots %v, %v, want none", got, err)
 				}
