@@ -55,6 +55,8 @@ type RestoreJob struct {
 	Block    bool   `json:"block,omitempty"`
 	Data     Data   `json:"data"`
 	Password Secret `json:"password"`
+	// Scratch is set for a test restore, whose driver and handle are ScratchDriver.
+	Scratch *Scratch `json:"scratch,omitempty"`
 }
 
 // JobEvent is one JSON line of a job's response. The last one has Done set.
@@ -67,6 +69,8 @@ type JobEvent struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// Disturbed says that Error was caused by ErrDisturbed.
 	Disturbed bool `json:"disturbed,omitempty"`
+	// TestFailed says that Error is a TestFailure.
+	TestFailed bool `json:"testFailed,omitempty"`
 	// TooSmall is set if Error was caused by a TooSmallError, and has its AtMost.
 	TooSmall *Footprint `json:"tooSmall,omitempty"`
 	// Results has the order of BackupJob.Volumes. It is empty if Error is set.

@@ -72,6 +72,10 @@ type State struct {
 	LastGood     time.Time `json:"lastGood,omitzero"`
 	LastVerified time.Time `json:"lastVerified,omitzero"`
 	DamagedSets  []string  `json:"damagedSets,omitempty"`
+	// TestRestores has those of the last verification, and earlier ones that failed and have not passed since.
+	TestRestores []TestRestore `json:"testRestores,omitempty"`
+	// LastSampled is the key of the PVC that had the last turn for a test restore.
+	LastSampled string `json:"lastSampled,omitempty"`
 	// InheritedSets counts the sets that stay until an operator takes the destination over.
 	InheritedSets int `json:"inheritedSets,omitempty"`
 	// KeepForRollback has, for each set that retention keeps, the lowest backupKeep with which 0.2.0 keeps it too.
