@@ -73,6 +73,9 @@ func jobResults(job sitebackup.Job, last sitebackup.JobEvent) ([]sitebackup.Volu
 	if last.Error != "" && last.TooSmall != nil {
 		return nil, &sitebackup.TooSmallError{Err: errors.New(health.Truncate(last.Error, maxTextBytes)), AtMost: *last.TooSmall}
 	}
+	if last.Error != "" && last.TestFailed {
+		return nil, sitebackup.TestFailure(health.Truncate(last.Error, maxTextBytes))
+	}
 	if last.Error != "" {
 		return nil, &jobError{message: health.Truncate(last.Error, maxTextBytes), full: last.Full, damaged: last.Damaged, disturbed: last.Disturbed}
 	}
