@@ -56,6 +56,7 @@ type Pool struct {
 	siblingThinPools []string
 	backupBytes      atomic.Int64 // promised to the snapshots that backups are about to take
 	trashExpiry      disks.TrashExpiry
+	scratch          backuppool.ScratchSlot
 }
 
 var _ disks.Backend = (*Pool)(nil)
