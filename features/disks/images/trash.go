@@ -189,9 +189,14 @@ func (p *Pool) eraseTrashed(name string) error {
 	if err != nil {
 		return fmt.Errorf("pool %s: erase %s: %w", p.cfg.Name, name, err)
 	}
-	// xfs frees the blocks of a removed file in the background, so the next measurement would erase another volume.
-	_ = os.Truncate(filepath.Join(gone, "disk"), 0)
-	return p.removeImageDir(gone)
+	return p.eraseImageDir(gone)
+}
+
+// eraseImageDir is like removeImageDir, but the space is free when it returns. xfs frees the blocks of a removed file in
+// the background, so the next measurement would erase another volume.
+func (p *Pool) eraseImageDir(dir string) error {
+	_ = os.Truncate(filepath.Join(dir, "disk"), 0)
+	return p.removeImageDir(dir)
 }
 
 // expireTrash erases the volumes whose time in the trash is over.

@@ -15,7 +15,8 @@ import (
 // sparseHeadroomDivisor gives the part of the disk that the trash leaves to sparse volumes, whose writes cannot wait for it.
 const sparseHeadroomDivisor = 10
 
-// measureTrash returns the bytes that erasing the trash would free, including those that are being freed now.
+// measureTrash returns the bytes that erasing the trash would free, including those that are being freed now, and
+// those of a scratch volume.
 func (p *Pool) measureTrash(withShared bool) (bytes int64, _ error) {
 	for _, pattern := range []string{p.path(trashDir, "*", "disk"), p.path(".gone-*", "disk")} {
 		files, err := filepath.Glob(pattern)
@@ -64,7 +65,7 @@ func (p *Pool) makeRoom(s poolSpace, isEnough func(poolSpace) bool) (bool, error
 		return false, err
 	}
 	defer lock.unlock()
-	if s, err = p.computeSpace(); err != nil { // The trash may have changed before it was locked.
+	if s, err = p.spaceAfterEviction(isEnough); err != nil { // The trash may have changed before it was locked.
 		return false, err
 	}
 	return p.reclaimTrash(func(freed int64) bool { return isEnough(s.afterFreeing(freed)) })
@@ -160,7 +161,7 @@ func (p *Pool) reserveAgain(name string, m imageMetadata) error {
 	}
 	others, _ := p.listTrash() // A volume that cannot be read keeps its blocks.
 	for {
-		s, err := p.computeSpace()
+		s, err := p.spaceAfterEviction(func(s poolSpace) bool { return missing <= s.reservableBytes })
 		if err != nil {
 			return err
 		}
@@ -187,17 +188,20 @@ func (p *Pool) FreeTrash(available int64) error {
 
 // ProtectWrites takes space from the trash if the other volumes may need it for writes.
 func (p *Pool) ProtectWrites() error {
-	return p.freeTrashUpTo(func(s poolSpace) int64 {
-		return s.reservationShortfall + min(s.sparseSizes-s.sparseAllocated, max(s.diskSize/sparseHeadroomDivisor, s.bytesReservedForHost, lowSpaceThreshold))
-	})
+	return p.freeTrashUpTo(poolSpace.bytesForWrites)
+}
+
+// bytesForWrites returns the free space that the volumes may need for their writes.
+func (s poolSpace) bytesForWrites() int64 {
+	return s.reservationShortfall + min(s.sparseSizes-s.sparseAllocated, max(s.diskSize/sparseHeadroomDivisor, s.bytesReservedForHost, lowSpaceThreshold))
 }
 
 func (p *Pool) freeTrashUpTo(available func(poolSpace) int64) error {
-	if entries, _ := os.ReadDir(p.path(trashDir)); len(entries) == 0 { // The pool's status reports a disk that cannot be read.
+	if entries, _ := os.ReadDir(p.path(trashDir)); len(entries) == 0 && !p.scratch.IsOccupied() { // The pool's status reports a disk that cannot be read.
 		return nil
 	}
 	return p.withTrashLocked(func() error {
-		s, err := p.computeSpace()
+		s, err := p.spaceAfterEviction(func(s poolSpace) bool { return s.diskAvailable >= available(s) })
 		if err != nil {
 			return err
 		}

@@ -137,10 +137,10 @@ func (s volumeGroupState) trashFor(v logicalVolume) (trash []logicalVolume, byte
 	return trash, bytes
 }
 
-// availableFor is like freeFor, but counts the trash as free.
+// availableFor is like freeFor, but counts the trash and a scratch volume as free.
 func (s volumeGroupState) availableFor(v logicalVolume) int64 {
 	_, bytes := s.trashFor(v)
-	return s.freeFor(v) + bytes
+	return s.freeFor(v) + bytes + s.scratchFor(v)
 }
 
 // makeRoom erases deleted volumes, oldest first, until v can take size bytes. It erases none if all would not be enough.
@@ -149,7 +149,12 @@ func (p *Pool) makeRoom(ctx context.Context, s volumeGroupState, v logicalVolume
 	if available := s.availableFor(v); size > available {
 		return disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(available), disks.Bytes(size))
 	}
-	free := s.freeFor(v)
+	if size > s.freeFor(v) && s.scratchFor(v) > 0 {
+		if err := p.evictScratch(ctx); err != nil {
+			return err
+		}
+	}
+	free := s.freeFor(v) + s.scratchFor(v)
 	trash, _ := s.trashFor(v)
 	for _, deleted := range p.describeTrash(trash) {
 		if size <= free {
