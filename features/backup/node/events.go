@@ -43,6 +43,7 @@ func streamEvents(ctx context.Context, w http.ResponseWriter, work func(context.
 	if err != nil {
 		last.Error, last.Disturbed = err.Error(), errors.Is(err, sitebackup.ErrDisturbed)
 	}
+	_, last.TestFailed = errors.AsType[sitebackup.TestFailure](err)
 	if tooSmall, ok := errors.AsType[*sitebackup.TooSmallError](err); ok {
 		last.TooSmall = &tooSmall.AtMost
 	}

@@ -21,6 +21,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/configfiles"
@@ -146,6 +147,10 @@ func (m *Manager) serveJob(w http.ResponseWriter, r *http.Request) {
 
 func (m *Manager) runJob(ctx context.Context, job sitebackup.Job, progress *progressTracker) (results []sitebackup.VolumeResult, err error) {
 	handles, driver := volumeHandles(job), m.cfg.Drivers[job.Driver]
+	isTest := job.Driver == sitebackup.ScratchDriver && job.Restore != nil
+	if isTest {
+		driver = m.cfg.Drivers[disks.Driver]
+	}
 	if len(handles) == 0 {
 		return nil, errors.New("a job must either back up or restore volumes")
 	}
@@ -175,9 +180,12 @@ func (m *Manager) runJob(ctx context.Context, job sitebackup.Job, progress *prog
 	}
 	defer unlock()
 
-	if job.Restore != nil {
+	switch {
+	case isTest:
+		err = m.testRestore(ctx, *job.Restore, driver, gateway, progress)
+	case job.Restore != nil:
 		err = restore(ctx, *job.Restore, driver, gateway, progress)
-	} else {
+	default:
 		results, err = m.runBackup(ctx, *job.Backup, driver, gateway, progress)
 	}
 	if err != nil {

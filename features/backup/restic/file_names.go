@@ -27,6 +27,9 @@ var knownCause = func() *regexp.Regexp {
 // CausesWithoutNames reports whether the text of an error can have the name of a saved file. If so, it returns the causes in
 // that text, which may be stored without encryption.
 func CausesWithoutNames(err error) (causes []string, hasNames bool) {
+	if mismatch, ok := errors.AsType[*MismatchError](err); ok {
+		return []string{mismatch.Difference}, true
+	}
 	_, isExit := errors.AsType[*exec.ExitError](err)
 	_, isPath := errors.AsType[*fs.PathError](err)
 	if !isExit && !isPath && !errors.Is(err, errIncomplete) {

@@ -85,6 +85,9 @@ func TestProperty_SavedLiveCopyCanBeRestored(t *testing.T) {
 		if err := f.RestoreVolume(t.Context(), data.Snapshot, target); err != nil {
 			rt.Fatalf("the restore failed: %v", err)
 		}
+		if err := f.CompareVolume(t.Context(), data.Snapshot, target, true); err != nil {
+			rt.Fatalf("the comparison failed: %v", err)
+		}
 		for _, check := range checks {
 			run(target, check)
 		}

@@ -38,15 +38,20 @@ func (n treeNode) file() (sitebackup.File, error) {
 	if err != nil {
 		return sitebackup.File{}, fmt.Errorf("decode the name %q: %w", n.Name, err)
 	}
+	file := newFile(name, n.Type, n.Size, metadata{UID: n.UID, GID: n.GID, Mode: n.unixMode()})
+	file.Modified, file.LinkTarget = n.Modified.UTC(), n.LinkTarget
+	return file, nil
+}
+
+// unixMode returns the mode without the file's type.
+func (n treeNode) unixMode() uint32 {
 	mode := uint32(n.Mode.Perm())
 	for flag, bit := range map[fs.FileMode]uint32{fs.ModeSetuid: unix.S_ISUID, fs.ModeSetgid: unix.S_ISGID, fs.ModeSticky: unix.S_ISVTX} {
 		if n.Mode&flag != 0 {
 			mode |= bit
 		}
 	}
-	file := newFile(name, n.Type, n.Size, metadata{UID: n.UID, GID: n.GID, Mode: mode})
-	file.Modified, file.LinkTarget = n.Modified.UTC(), n.LinkTarget
-	return file, nil
+	return mode
 }
 
 func newFile(name, fileType string, size int64, m metadata) sitebackup.File {

@@ -108,6 +108,10 @@ func (req request) run(ctx context.Context, repository restic.Repository) (r res
 		r.Data, err = backUpDevice(ctx, repository, req.View, req.Backup.Tag)
 	case req.Backup != nil:
 		r.Data, r.Footprint, err = repository.BackupVolume(ctx, req.View.Path, *req.Backup)
+	case req.Compare && req.View.Block:
+		err = compareDevice(ctx, repository, *req.Restore, req.View)
+	case req.Compare:
+		err = repository.CompareVolume(ctx, req.Restore.Snapshot, req.View.Path, req.Live)
 	case req.View.Block:
 		err = restoreDevice(ctx, repository, *req.Restore, req.View)
 	default:

@@ -54,6 +54,15 @@ func restoreDevice(ctx context.Context, repository restic.Repository, data siteb
 	return device.Sync()
 }
 
+func compareDevice(ctx context.Context, repository restic.Repository, data sitebackup.Data, view sitebackup.View) error {
+	device, err := os.Open(view.Path)
+	if err != nil {
+		return err
+	}
+	defer device.Close()
+	return repository.CompareStream(ctx, data.Snapshot, sitebackup.BlockVolumePath, device)
+}
+
 var zeroBlock [4096]byte
 
 // sparseWriter writes at most size bytes to a device that reads as zeros. It skips blocks of zeros, so that a thin volume

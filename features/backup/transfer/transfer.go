@@ -38,6 +38,8 @@ type request struct {
 	View    sitebackup.View
 	Backup  *restic.VolumeOptions
 	Restore *sitebackup.Data
+	// Compare makes a Restore compare the view instead of filling it. Live is as in restic.VolumeOptions.
+	Compare, Live bool
 }
 
 type result struct {
@@ -57,6 +59,12 @@ func Backup(ctx context.Context, repository restic.Repository, view sitebackup.V
 // RunIfRequested.
 func Restore(ctx context.Context, repository restic.Repository, data sitebackup.Data, view sitebackup.View) error {
 	_, err := runChild(ctx, repository, request{View: view, Restore: &data})
+	return err
+}
+
+// Compare checks a view that Restore has filled against its snapshot. The Causes of the Error describe a difference.
+func Compare(ctx context.Context, repository restic.Repository, data sitebackup.Data, view sitebackup.View, live bool) error {
+	_, err := runChild(ctx, repository, request{View: view, Restore: &data, Compare: true, Live: live})
 	return err
 }
 

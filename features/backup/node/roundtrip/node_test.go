@@ -1,6 +1,7 @@
 package roundtrip
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	backupnode "github.com/tripod-cluster/tripod/features/backup/node"
 	"github.com/tripod-cluster/tripod/features/backup/restic/restictest"
 	"github.com/tripod-cluster/tripod/features/backup/transfer"
+	"github.com/tripod-cluster/tripod/features/disks/backuppool"
 	"github.com/tripod-cluster/tripod/features/disks/capture"
 	"github.com/tripod-cluster/tripod/features/disks/disktest"
 	"github.com/tripod-cluster/tripod/features/disks/images"
@@ -117,7 +119,7 @@ func (n *node) run(t rapid.TB, job sitebackup.Job) (last sitebackup.JobEvent) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	job.Gateway, job.Driver = n.gatewayURL, disks.Driver
+	job.Gateway, job.Driver = n.gatewayURL, cmp.Or(job.Driver, disks.Driver)
 	response, err := hostapi.Open(ctx, n.target, sitebackup.JobRoute, job)
 	must(t, err)
 	defer response.Body.Close()
@@ -188,7 +190,32 @@ func (n *node) wantIdentical(t rapid.TB, source *volume, saved sitebackup.Volume
 	if differences := compareTrees(listTree(t, restored.root), want); differences != "" {
 		t.Fatalf("the restored volume differs from the saved one:\n%s", differences)
 	}
+	if last := n.testRestore(t, saved, source.poolName); last.Error != "" {
+		t.Fatalf("the test restore failed: %s", last.Error)
+	}
 	return attempts
+}
+
+// testRestore returns the last event of a test restore, with the sizes that the leader chooses. Nothing may be left of it.
+func (n *node) testRestore(t rapid.TB, saved sitebackup.Volume, pool string) sitebackup.JobEvent {
+	t.Helper()
+	scratch := sitebackup.ScratchFor(saved)
+	scratch.Pool = pool
+	job := &sitebackup.RestoreJob{Handle: sitebackup.ScratchDriver, Block: saved.Block, Data: saved.Data, Password: "password", Scratch: &scratch}
+	for {
+		last := n.run(t, sitebackup.Job{Driver: sitebackup.ScratchDriver, Restore: job})
+		for _, pattern := range []string{n.pools[pool].Pool(context.Background()).Where + "/.*-*", backuppool.RuntimeDir + "/mounts/*"} {
+			if left, _ := filepath.Glob(pattern); len(left) > 0 {
+				t.Fatalf("got the leftovers %v of a test restore, want none", left)
+			}
+		}
+		if last.TooSmall == nil {
+			return last
+		}
+		if scratch.Bytes = (&sitebackup.TooSmallError{AtMost: *last.TooSmall}).NextSize(scratch.Bytes); scratch.Bytes == 0 {
+			return last
+		}
+	}
 }
 
 func (n *node) createVolume(t rapid.TB, pool, fsType string, size int64) *volume {
