@@ -136,6 +136,9 @@ func (f *fixture) RunJob(ctx context.Context, _ string, job sitebackup.Job, _ fu
 	if f.job != nil {
 		return f.job(ctx)
 	}
+	if job.Restore != nil {
+		return nil, nil
+	}
 	v, id := job.Backup.Volumes[0], job.Backup.Set
 	repository := f.Restic(v.Repository)
 	if v.Init {

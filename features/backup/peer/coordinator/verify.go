@@ -18,7 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 )
 
-// verify starts to read back one set, or all sets if id is empty.
+// verify starts to read back one set, or all sets if id is empty, and to restore a sample of their volumes.
 func (c *coordinator) verify(ctx context.Context, id string, scheduled bool) (sitebackup.Run, error) {
 	return c.start(ctx, operation.BackupVerify, scheduled, func(ctx context.Context, s session) (string, work, error) {
 		all, err := s.Sets(ctx)
@@ -28,15 +28,19 @@ func (c *coordinator) verify(ctx context.Context, id string, scheduled bool) (si
 		case id != "":
 			selected = make([]sitebackup.SetInfo, 1)
 			selected[0], err = catalog.Select(all, id)
+			id = selected[0].ID
 		case len(all) == 0 && !scheduled:
 			err = errors.New("the destination has no sets: run `controld backup create`")
 		}
-		return strings.ToLower(rand.Text()[:10]), func(ctx context.Context, _ sitebackup.Run, p *progress) ([]string, error) {
+		return strings.ToLower(rand.Text()[:10]), func(ctx context.Context, run sitebackup.Run, p *progress) ([]string, error) {
 			defer c.summary.refresh(ctx)
 			problems, err := c.checkSets(ctx, s, selected, snapshotsOf(all), p)
-			if err == nil {
-				problems = append(problems, s.syncCopies(ctx, true)...)
+			if err != nil {
+				return problems, err
 			}
+			problems = append(problems, s.syncCopies(ctx, true)...)
+			failedTests, err := c.restoreSamples(ctx, s, id, run, p)
+			problems = append(problems, failedTests...)
 			if err != nil || len(selected) != len(all) {
 				return problems, err
 			}
