@@ -77,6 +77,7 @@ func (r reporter) warnings() (warnings []health.Warning) {
 		health.FromMessages(health.BackupFailing, "", runProblem("backup", s.Backup, s.BackupScheduleFrom, plan.backupInterval)),
 		health.FromMessages(health.BackupNotVerified, "", runProblem("verification", s.Verify, s.VerifyScheduleFrom, plan.verifyInterval)),
 		unprotectedWarnings(s.Volumes),
+		testRestoreWarnings(s.TestRestores),
 	)
 	if s.Owner != "" && s.Owner != r.runs.cluster() {
 		warnings = append(warnings, health.New(health.BackupFailing, "", "backups are stopped, because the destination belongs to another cluster ID").WithSubject("owner").
