@@ -145,6 +145,9 @@ func printBackupStatus(w io.Writer, s sitebackup.Status) error {
 	printBackupRow(t, "last verified", formatBackupAge(s.LastVerified))
 	printBackupRun(t, "backup", s.Backup)
 	printBackupRun(t, "verification", s.Verify)
+	for _, test := range s.TestRestores {
+		printBackupRow(t, "test restore", formatBackupAge(test.Time)+": "+test.String())
+	}
 	if len(s.DamagedSets) > 0 {
 		printBackupRow(t, "damaged sets", strings.Join(s.DamagedSets, ", "))
 	}

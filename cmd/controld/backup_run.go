@@ -67,9 +67,11 @@ func backupVerifyCommand() *cobra.Command {
 	var noWait bool
 	c := cli.Changing(&cobra.Command{
 		Use:   "verify [SET]",
-		Short: "Read the backups back and check their integrity",
+		Short: "Read the backups back, and test the restore of a volume",
 		Long: "Read all data of every set, or of the repositories that SET uses, and record the\n" +
-			"result at the destination. The command exits with 2 if it finds damage.\n\n" + backupSetHelp,
+			"result at the destination. Then restore the next volume in turn into a scratch\n" +
+			"volume, and compare it with the set. The command exits with 2 if it finds damage\n" +
+			"or the test restore fails. It says so if no volume could be tested.\n\n" + backupSetHelp,
 		Example: `  controld backup verify
   controld backup verify latest`,
 		Args:              cobra.MaximumNArgs(1),
@@ -89,10 +91,7 @@ func backupVerifyCommand() *cobra.Command {
 			if run, err = awaitBackupRun(c, "verification", run, func(s sitebackup.State) *sitebackup.Run { return s.Verify }); err != nil {
 				return err
 			}
-			if err := backupRunProblems("verification", run); err != nil {
-				return errors.Join(cli.Print(c, run, nil), err)
-			}
-			return cli.Print(c, run, cli.Text("The verification found no damage.\n"))
+			return printVerification(c, run)
 		},
 	})
 	cli.AddOutputFlag(c)
