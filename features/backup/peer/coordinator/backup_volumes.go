@@ -54,7 +54,7 @@ func (b *backupRun) saveVolumes(ctx context.Context, volumes []*volume) error {
 		pending = slices.DeleteFunc(pending, func(v *volume) bool { return slices.Contains(next.volumes, v) })
 		started := running.add(next)
 		go func() {
-			if err := b.saveGroup(ctx, next); err != nil {
+			if err := b.saveGroup(ctx, started.group); err != nil {
 				fail(err)
 			}
 			finished <- started
@@ -179,7 +179,7 @@ func (b *backupRun) newRequest(ctx context.Context, job *plannedJob) (_ *sitebac
 // runTogether runs the jobs of a group. If one fails before the last post hook has ended, the others fail with it.
 func (b *backupRun) runTogether(ctx context.Context, jobs []*startedJob, g group) {
 	shared, tokens := b.barriers.join(g.nodes())
-	ctx, watchdog := watchProgress(ctx)
+	ctx, watchdog := watchProgress(ctx, g.lastProgress)
 	defer watchdog.stop()
 	var all sync.WaitGroup
 	for i, job := range jobs {

@@ -16,6 +16,8 @@ import (
 type group struct {
 	volumes []*volume
 	pods    []*podtable.Row
+	// lastProgress is set when the group starts.
+	lastProgress *progressTime
 }
 
 // plannedJob is the part of a group on one node and driver. Without volumes, it only runs hooks.

@@ -8,12 +8,16 @@ import (
 )
 
 // A node works on one group at a time, because each capture needs space in its pool and each upload needs memory. A group
-// that has run for slowAfter no longer holds the others back: it counts only towards maxGroups and maxGroupsPerNode.
+// that has run for slowAfter no longer holds the others back: it counts only as working. One that has made no progress for
+// that long, as in a hook or on storage that hangs, counts only towards maxGroups and maxGroupsPerNode. These bound the memory,
+// because all such groups may continue at once.
 const (
-	concurrentGroups = 4
-	maxGroups        = 8
-	maxGroupsPerNode = 2
-	slowAfter        = 30 * time.Second
+	concurrentGroups        = 4
+	maxWorkingGroups        = 8
+	maxWorkingGroupsPerNode = 2
+	maxGroups               = 48
+	maxGroupsPerNode        = 6
+	slowAfter               = 30 * time.Second
 )
 
 // runningGroup has what is fixed when a group starts. Its volumes belong to its jobs until it ends.
@@ -22,43 +26,48 @@ type runningGroup struct {
 	usedNodes []string
 	namespace string
 	slowFrom  time.Time
-	slow      bool
+	// slow and waiting are as of the last update.
+	slow, waiting bool
 }
 
 // runningGroups decides which groups may start.
 type runningGroups []*runningGroup
 
-func (r runningGroups) count(matches func(*runningGroup) bool) (all, fast int) {
+// groupCounts has numbers of groups. Each includes the next.
+type groupCounts struct{ all, working, fast int }
+
+func (r runningGroups) count(matches func(*runningGroup) bool) (n groupCounts) {
 	for _, g := range r {
-		if matches(g) {
-			all++
-			if !g.slow {
-				fast++
-			}
+		if !matches(g) {
+			continue
+		}
+		n.all++
+		if !g.waiting {
+			n.working++
+		}
+		if !g.slow {
+			n.fast++
 		}
 	}
-	return all, fast
+	return n
 }
 
-func (r runningGroups) on(node string) (all, fast int) {
+func (r runningGroups) on(node string) groupCounts {
 	return r.count(func(g *runningGroup) bool { return slices.Contains(g.usedNodes, node) })
 }
 
 func (r runningGroups) hasRoom() bool {
-	all, fast := r.count(func(*runningGroup) bool { return true })
-	return all < maxGroups && fast < concurrentGroups
+	n := r.count(func(*runningGroup) bool { return true })
+	return n.all < maxGroups && n.working < maxWorkingGroups && n.fast < concurrentGroups
 }
 
 func (r runningGroups) isBusy(node string) bool {
-	all, fast := r.on(node)
-	return all >= maxGroupsPerNode || fast > 0
+	n := r.on(node)
+	return n.all >= maxGroupsPerNode || n.working >= maxWorkingGroupsPerNode || n.fast > 0
 }
 
 func (r runningGroups) sharesNode(g group) bool {
-	return slices.ContainsFunc(g.nodes(), func(node string) bool {
-		all, _ := r.on(node)
-		return all > 0
-	})
+	return slices.ContainsFunc(g.nodes(), func(node string) bool { return r.on(node).all > 0 })
 }
 
 // admits refuses a second job for a pod, because one capture could resume the pod during the other.
@@ -92,24 +101,36 @@ func (r *runningGroups) add(g group) *runningGroup {
 	for _, v := range g.volumes {
 		v.isBesideSlow = isBesideSlow
 	}
+	g.lastProgress = new(progressTime)
+	g.lastProgress.touch()
 	added := &runningGroup{group: g, usedNodes: g.nodes(), namespace: g.volumes[0].Namespace, slowFrom: time.Now().Add(slowAfter)}
 	*r = append(*r, added)
 	return added
 }
 
-// await removes and returns the next group that ends. It returns nil if one becomes slow first.
-func (r *runningGroups) await(finished <-chan *runningGroup) *runningGroup {
-	var becomesSlow <-chan time.Time
-	oldest := slices.IndexFunc(*r, func(g *runningGroup) bool { return !g.slow })
-	if oldest >= 0 {
-		becomesSlow = time.After(time.Until((*r)[oldest].slowFrom))
+// update reports whether a group has become slow or has begun to wait, so that another may be able to start.
+func (r runningGroups) update() (changed bool) {
+	for _, g := range r {
+		slow := !time.Now().Before(g.slowFrom)
+		waiting := slow && g.lastProgress.age() >= slowAfter
+		changed = changed || slow && !g.slow || waiting && !g.waiting
+		g.slow, g.waiting = slow, waiting
 	}
-	select {
-	case ended := <-finished:
-		*r = slices.DeleteFunc(*r, func(g *runningGroup) bool { return g == ended })
-		return ended
-	case <-becomesSlow:
-		(*r)[oldest].slow = true
-		return nil
+	return changed
+}
+
+// await removes and returns the next group that ends. It returns nil if one becomes slow or begins to wait first.
+func (r *runningGroups) await(finished <-chan *runningGroup) *runningGroup {
+	for ticks := time.Tick(time.Second); ; {
+		select {
+		case ended := <-finished:
+			*r = slices.DeleteFunc(*r, func(g *runningGroup) bool { return g == ended })
+			r.update()
+			return ended
+		case <-ticks:
+			if r.update() {
+				return nil
+			}
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -26,7 +27,8 @@ type timedSite struct {
 	in        inventory
 	durations map[string]time.Duration
 	// hung jobs report no progress, and those of large volumes fail beside another job.
-	hung, large string
+	hung  []string
+	large string
 
 	mu      sync.Mutex
 	began   time.Time
@@ -58,12 +60,12 @@ func (s *timedSite) RunJob(ctx context.Context, node string, job sitebackup.Job,
 		return nil, errors.New("the pool has no space for the copy")
 	}
 	var progress sitebackup.Progress
-	for left := max(s.durations[v.Name], time.Second); left > 0; left -= time.Hour {
-		if v.Name != s.hung {
+	for left := max(s.durations[v.Name], time.Second); left > 0; left -= slowAfter / 2 {
+		if !slices.Contains(s.hung, v.Name) {
 			progress.Bytes++
 		}
 		report(progress)
-		if !delay.Sleep(ctx, min(left, time.Hour)) {
+		if !delay.Sleep(ctx, min(left, slowAfter/2)) {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -101,11 +103,47 @@ func TestProperty_OneSlowVolumeDelaysNoOther(t *testing.T) {
 			s.in.pvs[name].Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0] = node
 		}
 		s.durations[slow] = time.Duration(rapid.IntRange(1, 30).Draw(r, "hours")) * time.Hour
-		if failures := s.save(t); failures != "" || s.most > maxGroupsPerNode {
-			r.Fatalf("got the failures %q and %d jobs on one node, want none and at most %d", failures, s.most, maxGroupsPerNode)
+		if failures := s.save(t); failures != "" || s.most > maxWorkingGroupsPerNode {
+			r.Fatalf("got the failures %q and %d jobs on one node, want none and at most %d", failures, s.most, maxWorkingGroupsPerNode)
 		}
 		for _, name := range names {
 			if limit := slowAfter + time.Duration(len(names))*time.Second; name != slow && s.ended[name] > limit {
+				r.Fatalf("got %s saved after %v, want at most %v", name, s.ended[name], limit)
+			}
+		}
+	})
+}
+
+// Jobs that wait, as in a hook, delay the others only by the time that it takes to notice that, up to the limit of a node.
+func TestProperty_WaitingJobsHoldNoOtherBack(t *testing.T) {
+	property.Check(t, 15, func(r *rapid.T) {
+		var names, hung []string
+		nodeOf, hungOn := map[string]string{}, map[string]int{}
+		for i := range rapid.IntRange(1, 4).Draw(r, "nodes") {
+			node := fmt.Sprint("n", i)
+			hungOn[node] = rapid.IntRange(2, maxGroupsPerNode+1).Draw(r, "waiting jobs")
+			for j := range hungOn[node] + 1 {
+				name := fmt.Sprintf("v%d-%d", j, i)
+				if names, nodeOf[name] = append(names, name), node; j < hungOn[node] {
+					hung = append(hung, name)
+				}
+			}
+		}
+		s := newTimedSite(names...)
+		s.hung = hung
+		for name, node := range nodeOf {
+			s.in.nodes[node] = &corev1.Node{}
+			s.in.pvs[name].Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0] = node
+			if slices.Contains(hung, name) {
+				s.durations[name] = time.Hour
+			}
+		}
+		if failures := s.save(t); failures != "" || s.most > maxGroupsPerNode {
+			r.Fatalf("got the failures %q and %d jobs on one node, want none and at most %d", failures, s.most, maxGroupsPerNode)
+		}
+		for name, node := range nodeOf {
+			limit := time.Duration(hungOn[node]+1) * (slowAfter + time.Second)
+			if !slices.Contains(hung, name) && hungOn[node] < maxGroupsPerNode && s.ended[name] > limit {
 				r.Fatalf("got %s saved after %v, want at most %v", name, s.ended[name], limit)
 			}
 		}
@@ -118,7 +156,7 @@ func TestSaveVolumes_OneNamespaceDoesNotOccupyANode(t *testing.T) {
 	s.durations = map[string]time.Duration{"a": time.Hour, "b": time.Hour, "c": time.Hour}
 	wantEqual(t, "failures", s.save(t), "")
 	wantEqual(t, "the end of the other namespace's job", s.ended["other"], slowAfter+time.Second)
-	wantEqual(t, "jobs on the node", s.most, maxGroupsPerNode)
+	wantEqual(t, "jobs on the node", s.most, maxWorkingGroupsPerNode)
 }
 
 func TestSaveVolumes_RepeatsAloneWhatFailedBesideASlowJob(t *testing.T) {
@@ -139,7 +177,7 @@ func TestSaveVolumes_GivesAPodOneJobAtATime(t *testing.T) {
 
 func TestSaveVolumes_GivesUpAJobWithoutProgress(t *testing.T) {
 	s := newTimedSite("a", "b")
-	s.durations, s.hung = map[string]time.Duration{"a": 100 * time.Hour, "b": 20 * time.Hour}, "a"
+	s.durations, s.hung = map[string]time.Duration{"a": 100 * time.Hour, "b": 20 * time.Hour}, []string{"a"}
 	wantEqual(t, "failures", s.save(t), "a: "+errStalled.Error())
 	wantEqual(t, "the end of the hung job", s.ended["a"], stallLimit)
 }

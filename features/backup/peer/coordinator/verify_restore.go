@@ -175,7 +175,7 @@ func (s *sampling) restore(ctx context.Context, v sample) error {
 	if v.node == "" {
 		return errors.New("no running node has access to its volume")
 	}
-	ctx, watchdog := watchProgress(ctx)
+	ctx, watchdog := watchProgress(ctx, new(progressTime))
 	defer watchdog.stop()
 	scratch := sitebackup.ScratchFor(v.Volume)
 	scratch.Pool = v.pool

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
@@ -18,12 +19,21 @@ var errStalled = fmt.Errorf("the job made no progress for %g hours: check the vo
 type watchdog struct {
 	timer  *time.Timer
 	cancel context.CancelCauseFunc
+	last   *progressTime
 }
 
-// watchProgress returns a context that ends with the cause errStalled.
-func watchProgress(ctx context.Context) (context.Context, watchdog) {
+// progressTime is when a job last made progress. It is safe for concurrent use.
+type progressTime struct{ at atomic.Pointer[time.Time] }
+
+func (p *progressTime) touch() { p.at.Store(new(time.Now())) }
+
+// age must follow a touch.
+func (p *progressTime) age() time.Duration { return time.Since(*p.at.Load()) }
+
+// watchProgress returns a context that ends with the cause errStalled. It touches last at each progress.
+func watchProgress(ctx context.Context, last *progressTime) (context.Context, watchdog) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	return ctx, watchdog{timer: time.AfterFunc(stallLimit, func() { cancel(errStalled) }), cancel: cancel}
+	return ctx, watchdog{timer: time.AfterFunc(stallLimit, func() { cancel(errStalled) }), cancel: cancel, last: last}
 }
 
 // observing wraps the function that receives one job's progress.
@@ -32,6 +42,7 @@ func (w watchdog) observing(report func(sitebackup.Progress)) func(sitebackup.Pr
 	return func(p sitebackup.Progress) {
 		if p.Step != last.Step || p.Bytes != last.Bytes || p.TotalBytes != last.TotalBytes {
 			w.timer.Reset(stallLimit)
+			w.last.touch()
 		}
 		last = p
 		report(p)
