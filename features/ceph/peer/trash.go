@@ -198,6 +198,9 @@ func (c connection) shortages(ctx context.Context) (map[string]int64, error) {
 
 // dueTrash selects the volumes to erase from all, which has the oldest first. It assumes that each is full and that the
 // classes share their disks, so it never selects more than are needed. The next round measures again.
+//
+// An unfinished erasure counts as space that will be freed, or else each round would mark another volume while Ceph fails
+// all deletions. The oldest one does not count, so that one volume that cannot be deleted does not stop the others.
 func dueTrash(all, expired []disks.TrashedVolume, records map[string]ceph.TrashRecord, shortages map[string]int64) (due []disks.TrashedVolume) {
 	isExpired := map[string]bool{}
 	for _, v := range expired {
@@ -205,11 +208,12 @@ func dueTrash(all, expired []disks.TrashedVolume, records map[string]ceph.TrashR
 	}
 	var freed int64
 	var others []disks.TrashedVolume
+	hasUnfinished := false
 	for _, v := range all {
 		switch {
-		case records[disks.NameOf(v.Handle)].Erasing: // Its erasure may keep failing, which must not stop the others.
-			due = append(due, v)
-		case isExpired[v.Handle]:
+		case records[disks.NameOf(v.Handle)].Erasing && !hasUnfinished:
+			due, hasUnfinished = append(due, v), true
+		case records[disks.NameOf(v.Handle)].Erasing, isExpired[v.Handle]:
 			due, freed = append(due, v), freed+v.Size
 		default:
 			others = append(others, v)
