@@ -45,6 +45,14 @@ type Binding struct {
 	MountOptions     []string `json:"mountOptions,omitempty"`
 	// EraseOnDelete is the value of the PV's own EraseAnnotation.
 	EraseOnDelete string `json:"eraseOnDelete,omitempty"`
+	// ClaimMetadata is what the PVC had last.
+	ClaimMetadata ClaimMetadata `json:"claimMetadata,omitzero"`
+}
+
+// ClaimMetadata is what charts and selectors find a PVC by.
+type ClaimMetadata struct {
+	Labels      map[string]string `json:"labels,omitempty"`
+	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
 // TrashRecord is stored with a volume in the trash, so that a restore of the cluster does not affect it.

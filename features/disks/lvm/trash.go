@@ -50,29 +50,37 @@ func (p *Pool) MoveToTrash(ctx context.Context, handle string, binding disks.Bin
 		if isEmpty := v.neverOpened && v.source == (disks.Source{}) && v.fill == ""; isEmpty || v.incomplete || v.toVolume().Blank {
 			return p.removeLV(ctx, v.name)
 		}
-		record, err := json.Marshal(disks.NewTrashRecord(binding))
-		if err != nil {
-			return err
-		}
 		if _, err := p.runLVM(ctx, "lvchange", "-an", p.path(v.name)); err != nil { // This fails while the volume is in use.
 			return err
 		}
 		if _, err := p.runLVM(ctx, "lvchange", "-ky", p.path(v.name)); err != nil { // It stays inactive after a reboot.
 			return err
 		}
-		args := []string{"lvchange", "--addtag", tagTrash + base64.RawURLEncoding.EncodeToString(record)}
-		if v.trashTag != "" {
-			args = append(args, "--deltag", v.trashTag)
-		}
-		if _, err := p.runLVM(ctx, append(args, p.path(v.name))...); err != nil {
-			return err
+		if p.writeTrashTag(ctx, v, binding) != nil { // LVM promises only tags of 1,024 bytes, and its metadata area may be full.
+			binding.ClaimMetadata = disks.ClaimMetadata{}
+			if err := p.writeTrashTag(ctx, v, binding); err != nil {
+				return err
+			}
 		}
 		if err := p.Erase(ctx, handle); err != nil { // A release without a trash may have used the name again.
 			return err
 		}
-		_, err = p.runLVM(ctx, "lvrename", p.cfg.Group, v.name, trashPrefix+name)
+		_, err := p.runLVM(ctx, "lvrename", p.cfg.Group, v.name, trashPrefix+name)
 		return err
 	})
+}
+
+func (p *Pool) writeTrashTag(ctx context.Context, v logicalVolume, binding disks.Binding) error {
+	record, err := json.Marshal(disks.NewTrashRecord(binding))
+	if err != nil {
+		return err
+	}
+	args := []string{"lvchange", "--addtag", tagTrash + base64.RawURLEncoding.EncodeToString(record)}
+	if v.trashTag != "" {
+		args = append(args, "--deltag", v.trashTag)
+	}
+	_, err = p.runLVM(ctx, append(args, p.path(v.name))...)
+	return err
 }
 
 // Undelete implements disks.Trash.
