@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/controllers/diskprovisioner"
@@ -98,6 +100,33 @@ func TestDeleteVolume_SkipsTrashOnlyOnRequest(t *testing.T) {
 	s.waitVolumes()
 	if got, want := s.trashedClaims(), []string{"default/mistyped", "default/plain"}; !slices.Equal(got, want) {
 		t.Errorf("got the trash %v, want %v", got, want)
+	}
+}
+
+func TestDeleteVolume_RecordsTheLastLabelsOfThePVC(t *testing.T) {
+	t.Parallel()
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a"), func(c *corev1.PersistentVolumeClaim) { c.Labels = map[string]string{"app": "old"} }))
+	name := s.waitBound("data").Name
+	want := disks.ClaimMetadata{Labels: map[string]string{"app": "db"}, Annotations: map[string]string{"meta.helm.sh/release-name": "db"}}
+	patch := `{"metadata": {"labels": {"app": "db"}, "annotations": {"meta.helm.sh/release-name": "db"}}}`
+	if _, err := s.CoreV1().PersistentVolumeClaims("default").Patch(t.Context(), "data", types.MergePatchType, []byte(patch), metav1.PatchOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	runtimetest.Eventually(t, func() string {
+		pv, err := s.CoreV1().PersistentVolumes().Get(t.Context(), name, metav1.GetOptions{})
+		if err != nil || !reflect.DeepEqual(diskprovisioner.BindingOf(pv).ClaimMetadata, want) {
+			return fmt.Sprintf("got %v and %v, want a PV with %v", pv, err, want)
+		}
+		return ""
+	})
+	s.deleteClaim("data")
+	s.waitVolumes()
+	trashed, _ := s.Trash("a").Trashed(t.Context())
+	for claim, want := range map[string]disks.ClaimMetadata{"data": want, "copy": {}} {
+		if got := diskprovisioner.BindingOf(diskprovisioner.UndeletedPV("a", trashed[0], "default", claim)).ClaimMetadata; !reflect.DeepEqual(got, want) {
+			t.Errorf("undeleted as %s: got %v, want %v", claim, got, want)
+		}
 	}
 }
 

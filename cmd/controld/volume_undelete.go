@@ -56,7 +56,8 @@ func volumeUndeleteCommand() *cobra.Command {
 		Use:   "undelete PVC",
 		Short: "Bring a deleted PVC back with its data",
 		Long: `Take the volume of a deleted PVC out of the trash, and create the PVC again. It
-has its old size, class and access modes, but no labels or annotations.
+has its old size, class and access modes. Under its old name, it also has its
+labels and annotations.
 
 To bring back a deleted namespace with all its objects and volumes, use
 ` + "`controld snapshot restore SNAPSHOT --namespace NAME`" + ` instead.`,
@@ -251,8 +252,9 @@ func (u undeletion) checkClaim(ctx context.Context, v trashapi.Volume, pv *corev
 }
 
 func claimFor(pv *corev1.PersistentVolume) *corev1.PersistentVolumeClaim {
+	ref, saved := pv.Spec.ClaimRef, diskprovisioner.BindingOf(pv).ClaimMetadata
 	return &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: pv.Spec.ClaimRef.Namespace, Name: pv.Spec.ClaimRef.Name},
+		ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, Labels: saved.Labels, Annotations: saved.Annotations},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			VolumeName: pv.Name, StorageClassName: &pv.Spec.StorageClassName, AccessModes: pv.Spec.AccessModes, VolumeMode: pv.Spec.VolumeMode,
 			Resources: corev1.VolumeResourceRequirements{Requests: pv.Spec.Capacity},

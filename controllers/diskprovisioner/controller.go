@@ -172,7 +172,7 @@ func NewWithBackups(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic
 				Add: c.enqueueVolume,
 				Update: func(o, n *corev1.PersistentVolume) {
 					// Deleting the PV ends the wait for a missing node, although the action stays the same.
-					if decideVolumeAction(o) != decideVolumeAction(n) || !o.DeletionTimestamp.Equal(n.DeletionTimestamp) {
+					if decideVolumeAction(o) != decideVolumeAction(n) || !o.DeletionTimestamp.Equal(n.DeletionTimestamp) || c.outdatedClaimOf(n) != nil {
 						c.enqueueVolume(n)
 					}
 				},
@@ -220,13 +220,14 @@ func NewWithBackups(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic
 }
 
 func (c *controller) enqueueClaim(claim *corev1.PersistentVolumeClaim) {
+	c.enqueueOutdatedVolume(claim)
 	if claim.Status.Phase != corev1.ClaimBound || needsExpansion(claim) {
 		c.queue.Add(claim.Namespace + "/" + claim.Name)
 	}
 }
 
 func (c *controller) enqueueVolume(v *corev1.PersistentVolume) {
-	if isOwnVolume(v) && decideVolumeAction(v) != volumeKeep {
+	if isOwnVolume(v) && (decideVolumeAction(v) != volumeKeep || c.outdatedClaimOf(v) != nil) {
 		c.queue.Add(v.Name)
 	}
 }

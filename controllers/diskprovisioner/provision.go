@@ -338,6 +338,7 @@ func persistentVolume(a claimState, node string, created *csi.Volume) *corev1.Pe
 	if isEphemeral(a.claim) {
 		v.Annotations[disks.EraseAnnotation] = "true"
 	}
+	setClaimMetadata(v, metadataOf(a.claim))
 	if v.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		v.Finalizers = []string{finalizer}
 	}

@@ -39,7 +39,7 @@ func (c *controller) removeVolume(ctx context.Context, v *corev1.PersistentVolum
 // BindingOf returns what the trash records of a PV.
 func BindingOf(v *corev1.PersistentVolume) disks.Binding {
 	binding := disks.Binding{PersistentVolume: v.Name, StorageClass: v.Spec.StorageClassName, MountOptions: v.Spec.MountOptions}
-	binding.EraseOnDelete = v.Annotations[disks.EraseAnnotation]
+	binding.EraseOnDelete, binding.ClaimMetadata = v.Annotations[disks.EraseAnnotation], claimMetadataOf(v)
 	if ref := v.Spec.ClaimRef; ref != nil {
 		binding.Claim = ref.Namespace + "/" + ref.Name
 	}
@@ -164,7 +164,10 @@ func UndeletedPV(location string, v disks.TrashedVolume, namespace, claim string
 		a.claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}
 	}
 	pv := persistentVolume(a, location, &csi.Volume{VolumeId: v.Handle, CapacityBytes: v.Size})
-	pv.Finalizers = nil // The PV gets its finalizer when it is bound. Until then, deleting it leaves the volume alone.
+	pv.Finalizers = nil                 // The PV gets its finalizer when it is bound. Until then, deleting it leaves the volume alone.
+	if v.Claim == namespace+"/"+claim { // Under another name, a selector or a chart would mistake the PVC for the original.
+		setClaimMetadata(pv, v.ClaimMetadata)
+	}
 	if v.EraseOnDelete != "" {
 		pv.Annotations[disks.EraseAnnotation] = "false" // Only a value other than true lets a volume reach the trash.
 	}

@@ -28,7 +28,7 @@ const (
 	backupPollInterval = 2 * time.Second
 )
 
-// reconcileVolume maintains the finalizer of a PV, and deletes the volume once its PVC is gone.
+// reconcileVolume maintains the finalizer of a PV and its copy of the PVC's metadata, and deletes the volume once its PVC is gone.
 func (c *controller) reconcileVolume(ctx context.Context, name string) (time.Duration, error) {
 	v, err := c.volumes.Get(name)
 	if apierrors.IsNotFound(err) {
@@ -52,6 +52,7 @@ func (c *controller) reconcileVolume(ctx context.Context, name string) (time.Dur
 	case volumeDelete:
 		return c.deleteVolume(ctx, v)
 	case volumeKeep:
+		return 0, c.updateClaimMetadata(ctx, v)
 	}
 	return 0, nil
 }
