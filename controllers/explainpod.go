@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
 
 // ExplainPod reports what a pod is waiting for on its node and for its PVCs. The scheduler explains scheduling
@@ -20,7 +21,8 @@ func (m *Manager) ExplainPod(namespace, name string) ([]Wait, error) {
 	if pod.Spec.NodeName != "" {
 		waits = runtime.PodsWait([]*corev1.Pod{pod})
 	}
-	if pod.Status.Phase != corev1.PodPending {
+	// A pod stays Running while its containers wait for their volumes after a reboot.
+	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed || podstate.Ready(pod) {
 		return waits, nil
 	}
 	for _, claim := range runtime.ClaimNames(pod) {

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
@@ -61,4 +62,10 @@ func TestExplainPod_IncludesPVCProblems(t *testing.T) {
 	lost := "volume " + v.Spec.CSI.VolumeHandle + " is not on node a"
 	waitExplanation(claim("data"), 1, lost, "mount the disk", "delete the PVC and its pod")
 	waitExplanation(pod("of-data"), 2, lost)
+
+	rebooted := `{"status": {"phase": "Running", "containerStatuses": [{"name": "c", "state": {"waiting": {"reason": "AfterReboot"}}}]}}`
+	if _, err := s.CoreV1().Pods("default").Patch(t.Context(), "of-data", types.MergePatchType, []byte(rebooted), metav1.PatchOptions{}, "status"); err != nil {
+		t.Fatal(err)
+	}
+	waitExplanation(pod("of-data"), 2, "AfterReboot", lost)
 }
