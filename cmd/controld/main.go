@@ -80,7 +80,7 @@ func root() *cobra.Command {
 	cli.AddGroup(c, "Run applications", supplyCommand(f), applicationsCommand(f), importCommand(), schedulerCommand())
 	cli.AddGroup(c, "Secure", kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), hardenCommand(), auditCommand())
 	cli.AddGroup(c, "Back up and recover", backupCommand(f), snapshotCommand(f), recoveryKeyCommand(), recoverCommand(f), followCommand(f))
-	c.AddCommand(runCommand(f), reloadCommand(), upkeepCommand(), packageFieldsCommand(), timeSyncCommand(), readdressFilesCommand(f))
+	c.AddCommand(runCommand(f), reloadCommand(), upkeepCommand(), packageFieldsCommand(), timeSyncCommand(), readdressFilesCommand(f), restoreHintCommand())
 	c.AddCommand(cli.VersionCommand("controld", version, version), cli.ManPageCommand("controld", 8))
 	cli.Finish(c)
 	return c

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
@@ -51,6 +52,9 @@ The command fails if this peer cannot catch up with the cluster. Use
 		ValidArgsFunction: cli.Files,
 		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 1 && args[0] == "" {
+				return errors.New("FILE is empty: name a file, or leave it out to save into the snapshot directory")
+			}
 			cfg, err := f.load()
 			if err != nil {
 				return err
@@ -190,6 +194,12 @@ func listCommand(f *flags) *cobra.Command {
 
 // fetch makes the snapshot that an argument names available as a file.
 func fetch(ctx context.Context, cfg peer.Config, ref string) (string, func(), error) {
+	if ref == "" {
+		return "", nil, errors.New("SNAPSHOT is empty: name a file, or a snapshot that `controld snapshot list` shows")
+	}
+	if _, err := os.Stat(ref); err != nil && ref == sitebackup.LatestSet {
+		return "", nil, errors.New(`"latest" names only a backup set: choose a snapshot with ` + "`controld snapshot list`, or use `controld backup restore latest`")
+	}
 	ctx, cancel := context.WithTimeout(ctx, fetchFor)
 	defer cancel()
 	return snapshot.Fetch(ctx, ref, cfg.SnapshotDirectory, cfg.StateDir, snapshot.Destinations(&cfg))
