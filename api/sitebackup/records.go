@@ -97,12 +97,13 @@ type State struct {
 	Describes string `json:"describes,omitempty"`
 }
 
-// SwitchTo forgets what is known about another destination than the given one. The schedule and the running runs stay.
+// SwitchTo forgets what is known about another destination than the given one. The schedule, the running runs and the
+// hosts of the on-site backups stay.
 func (s *State) SwitchTo(destination string) {
 	if s.Describes != "" && s.Describes != destination {
 		*s = State{
 			Backup: ifRunning(s.Backup), Verify: ifRunning(s.Verify),
-			BackupScheduleFrom: s.BackupScheduleFrom, VerifyScheduleFrom: s.VerifyScheduleFrom,
+			BackupScheduleFrom: s.BackupScheduleFrom, VerifyScheduleFrom: s.VerifyScheduleFrom, Copies: s.Copies,
 		}
 	}
 	s.Describes = destination

@@ -19,6 +19,8 @@ type Budget struct {
 	limit int64
 	// host is the one that sets the limit.
 	host string
+	// IsLasting is set if a peer that already has a copy sets the limit. Only such a limit is worth giving up sets for.
+	IsLasting bool
 
 	mu   sync.Mutex
 	used int64
@@ -32,7 +34,10 @@ func NewBudget(primary, second *Copy) *Budget {
 	if second != nil && second.Limit() < primary.Limit() {
 		tighter = second
 	}
-	return &Budget{ObjectStore: primary.Store, limit: tighter.Limit(), host: tighter.Name, used: primary.Bytes, offered: map[string]int64{}}
+	return &Budget{
+		ObjectStore: primary.Store, limit: tighter.Limit(), host: tighter.Name, used: primary.Bytes, offered: map[string]int64{},
+		IsLasting: tighter.exists() && !tighter.IsWorker,
+	}
 }
 
 func (b *Budget) volumeLimit() int64 { return b.limit - b.limit/10 }

@@ -5,6 +5,6 @@
 //
 // Invariants:
 //   - A copy has a set's manifest only while it has all the data of that set.
-//   - A copy that belongs to another cluster is never changed.
+//   - A copy that belongs to another cluster, or whose history has diverged from the primary one, is never changed.
 //   - A host's copy is erased only when two other hosts have every set of the primary copy.
 package onsite

@@ -24,6 +24,8 @@ const parallelTransfers = 4
 // Mirror makes one copy equal to another. Nothing else may change the sets or the repositories meanwhile.
 type Mirror struct {
 	From, To sitebackup.ObjectStore
+	// Password authenticates the manifests.
+	Password sitebackup.Secret
 	// Throttle, if it is set, limits the bandwidth.
 	Throttle func(context.Context, io.Reader) io.Reader
 }
@@ -31,7 +33,7 @@ type Mirror struct {
 // Sync can be interrupted and repeated at any point. It keeps the files that only the source has lost, and copies no file
 // that is damaged there.
 func (m Mirror) Sync(ctx context.Context) error {
-	sets, err := catalog.Catalog{Store: m.From}.Sets(ctx)
+	sets, err := catalog.Catalog{Store: m.From, Password: m.Password}.Sets(ctx)
 	if err != nil {
 		return err
 	}
@@ -70,8 +72,8 @@ func (m Mirror) differences(ctx context.Context, source, target listing) (names 
 	for _, name := range slices.Sorted(maps.Keys(source)) {
 		equal := target.has(name) && target[name] == source[name]
 		if equal && !isNamedByHash(name) {
-			from, fromErr := hashOf(ctx, m.From, name)
-			to, toErr := hashOf(ctx, m.To, name)
+			from, fromErr := m.hashOf(ctx, m.From, name)
+			to, toErr := m.hashOf(ctx, m.To, name)
 			if err := errors.Join(fromErr, toErr); err != nil {
 				return nil, err
 			}
@@ -84,14 +86,14 @@ func (m Mirror) differences(ctx context.Context, source, target listing) (names 
 	return names, nil
 }
 
-func hashOf(ctx context.Context, s sitebackup.ObjectStore, name string) (string, error) {
+func (m Mirror) hashOf(ctx context.Context, s sitebackup.ObjectStore, name string) (string, error) {
 	r, err := s.Get(ctx, name, 0, 0)
 	if err != nil {
 		return "", err
 	}
 	defer r.Close()
 	hash := sha256.New()
-	_, err = io.Copy(hash, r)
+	_, err = io.Copy(hash, m.throttled(ctx, r))
 	return hex.EncodeToString(hash.Sum(nil)), err
 }
 
@@ -200,33 +202,36 @@ func (m Mirror) SyncPins(ctx context.Context) error {
 	return errors.Join(m.copyAll(ctx, added, source, target, nil), removeAll(ctx, m.To, removed))
 }
 
-// Scrub reads the target's data back, and replaces each damaged file with that of the source.
-func (m Mirror) Scrub(ctx context.Context) (repaired int, _ error) {
-	target, err := list(ctx, m.To, sitebackup.RepositoriesDir)
-	if err != nil {
-		return 0, err
-	}
-	var errs []error
-	for name := range target {
-		if !isNamedByHash(name) {
-			continue
+// Repair reads some repositories of the target back, and takes each file that is damaged or missing from the source.
+func (m Mirror) Repair(ctx context.Context, repositories []string) (repaired int, errs error) {
+	for _, repository := range repositories {
+		dir := path.Join(sitebackup.RepositoriesDir, repository)
+		source, fromErr := list(ctx, m.From, dir)
+		target, toErr := list(ctx, m.To, dir)
+		if err := errors.Join(fromErr, toErr); err != nil {
+			return repaired, err
 		}
-		object, err := m.To.Get(ctx, name, 0, 0)
-		if err == nil {
-			_, err = io.Copy(io.Discard, gateway.Verifying(m.throttled(ctx, object), path.Base(name)))
-			object.Close()
+		wanted, err := m.differences(ctx, source, target)
+		if err != nil {
+			return repaired, err
 		}
-		if !errors.Is(err, gateway.ErrChecksum) {
-			if err != nil {
-				return repaired, err
+		for name := range source {
+			if !isNamedByHash(name) || slices.Contains(wanted, name) {
+				continue
 			}
-			continue
+			hash, err := m.hashOf(ctx, m.To, name)
+			if ctx.Err() != nil {
+				return repaired, context.Cause(ctx)
+			}
+			if err != nil || hash != path.Base(name) {
+				wanted = append(wanted, name)
+			}
 		}
-		if err := m.copy(ctx, name, target[name]); err != nil {
-			errs = append(errs, fmt.Errorf("%s at %s is damaged: %w", name, m.To, err))
+		if err := m.copyAll(ctx, wanted, source, nil, nil); err != nil {
+			errs = errors.Join(errs, fmt.Errorf("repair repository %s at %s: %w", repository, m.To, err))
 		} else {
-			repaired++
+			repaired += len(wanted)
 		}
 	}
-	return repaired, errors.Join(errs...)
+	return repaired, errs
 }

@@ -144,7 +144,7 @@ func TestProperty_EverySetOfACopyIsRestorable(t *testing.T) {
 			}
 			to.changes, to.failAt = 0, rapid.SampledFrom([]int{0, rapid.IntRange(1, 25).Draw(t, "cut")}).Draw(t, "failAt")
 			common := slices.DeleteFunc(idsOf(w.sets(to)), func(id string) bool { return !slices.Contains(idsOf(w.sets(from)), id) })
-			err := Mirror{From: from, To: to}.Sync(context.Background())
+			err := Mirror{From: from, To: to, Password: password}.Sync(context.Background())
 			if to.failAt = 0; err != nil && !errors.Is(err, errPowerCut) {
 				t.Fatal(err)
 			}
@@ -162,7 +162,7 @@ func TestProperty_SyncEndsWithEqualCopies(t *testing.T) {
 		w, from, to := &writer{t: t}, &memoryStore{}, &memoryStore{}
 		for range rapid.IntRange(1, 10).Draw(t, "runs") {
 			w.change(t, from)
-			must(t, Mirror{From: from, To: to}.Sync(context.Background()))
+			must(t, Mirror{From: from, To: to, Password: password}.Sync(context.Background()))
 			if !maps.Equal(from.objects, to.objects) {
 				t.Fatalf("got %v, want %v", to.objects, from.objects)
 			}
@@ -177,9 +177,11 @@ func TestProperty_DamageDoesNotSpread(t *testing.T) {
 		for range rapid.IntRange(1, 5).Draw(t, "runs") {
 			w.change(t, from)
 		}
-		must(t, Mirror{From: from, To: to}.Sync(context.Background()))
+		must(t, Mirror{From: from, To: to, Password: password}.Sync(context.Background()))
 		name := rapid.SampledFrom(slices.Sorted(maps.Keys(from.objects))).Filter(func(name string) bool { return kindOf(name) != kindMarker }).Draw(t, "object")
 		switch damage := rapid.SampledFrom([]string{"file", "directory", "content"}).Draw(t, "damage"); {
+		case kindOf(name) == kindManifest && damage == "file": // The JSON stays valid.
+			from.objects[name] = strings.Replace(from.objects[name], `"sequence":`, `"sequence":1`, 1)
 		case damage == "content" || kindOf(name) == kindManifest || kindOf(name) == kindIndex && damage == "file":
 			from.objects[name] = "damaged"
 		case damage == "file":
@@ -188,32 +190,40 @@ func TestProperty_DamageDoesNotSpread(t *testing.T) {
 			maps.DeleteFunc(from.objects, func(other, _ string) bool { return strings.HasPrefix(other, path.Dir(name)+"/") })
 		}
 		before := to.snapshot()
-		must(t, Mirror{From: from, To: to}.Sync(context.Background()))
+		must(t, Mirror{From: from, To: to, Password: password}.Sync(context.Background()))
 		if !maps.Equal(before, to.objects) {
 			t.Fatalf("got %v, want %v", to.objects, before)
 		}
 	})
 }
 
-func TestScrub_ReplacesDamagedFiles(t *testing.T) {
-	w, from, to := &writer{t: t}, &memoryStore{}, &memoryStore{}
-	w.backUp(from, "pvc-a-1")
-	m := Mirror{From: from, To: to}
-	must(t, m.Sync(t.Context()))
-	for name, content := range to.objects {
-		if kindOf(name) == kindPack {
-			to.objects[name] = strings.ToUpper(content)
+func TestProperty_RepairRestoresEveryFile(t *testing.T) {
+	property.Check(t, 100, func(t *rapid.T) {
+		w, from, to := &writer{t: t}, &memoryStore{}, &memoryStore{}
+		w.backUp(from, "pvc-a-1")
+		m := Mirror{From: from, To: to, Password: password}
+		must(t, m.Sync(context.Background()))
+		var damaged int
+		for _, name := range slices.Sorted(maps.Keys(to.objects)) {
+			if _, repository := classify(name); repository == "" || rapid.Bool().Draw(t, "intact") {
+				continue
+			}
+			if damaged++; rapid.Bool().Draw(t, "missing") {
+				delete(to.objects, name)
+			} else {
+				to.objects[name] = "?" + to.objects[name][1:]
+			}
 		}
-	}
-	if repaired, err := m.Scrub(t.Context()); repaired != 2 || err != nil || !maps.Equal(from.objects, to.objects) {
-		t.Errorf("got %d repaired files and %v, want both packs to be as in the source", repaired, err)
-	}
+		if repaired, err := m.Repair(context.Background(), []string{"pvc-a-1", "site-1"}); repaired != damaged || err != nil || !maps.Equal(from.objects, to.objects) {
+			t.Fatalf("got %d repaired files and %v, want %d, and equal copies", repaired, err, damaged)
+		}
+	})
 }
 
 func TestSyncPins_ChangesOnlyThePins(t *testing.T) {
 	from := &memoryStore{objects: map[string]string{"pins/new": "new", "sets/new.json": "{}"}}
 	to := &memoryStore{objects: map[string]string{"pins/old": "old", "sets/old.json": "{}"}}
-	must(t, Mirror{From: from, To: to}.SyncPins(t.Context()))
+	must(t, Mirror{From: from, To: to, Password: password}.SyncPins(t.Context()))
 	if want := (map[string]string{"pins/new": "new", "sets/old.json": "{}"}); !maps.Equal(to.objects, want) {
 		t.Errorf("got %v, want %v", to.objects, want)
 	}

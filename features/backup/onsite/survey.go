@@ -14,8 +14,12 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 )
 
-// answerTimeout is how long a host that is down delays a command.
-const answerTimeout = 8 * time.Second
+// These limit how long one host delays a command: if it is down, if its disk hangs, and if it lists its files slowly.
+const (
+	answerTimeout  = 8 * time.Second
+	readTimeout    = 45 * time.Second
+	measureTimeout = 5 * time.Minute
+)
 
 // Host can hold a copy.
 type Host struct {
@@ -36,6 +40,8 @@ type Copy struct {
 	Marker sitebackup.Marker
 	// Sets has the sets with an authentic manifest, newest first.
 	Sets []sitebackup.SetInfo
+	// isCurrent is set if the cluster that runs now has written one of the sets.
+	isCurrent bool
 	// Bytes is set by Measure.
 	Bytes int64
 	// Err is the reason why the host cannot be used.
@@ -48,20 +54,38 @@ type PasswordFunc func(sitebackup.Marker) (sitebackup.Secret, error)
 // Survey has one entry for each host.
 type Survey []*Copy
 
-// Inspect reads the copies of the hosts in parallel.
-func Inspect(ctx context.Context, hosts []Host, password PasswordFunc) Survey {
+// Inspect reads the copies of the hosts in parallel. cluster is the ID of the cluster that asks.
+func Inspect(ctx context.Context, hosts []Host, cluster string, password PasswordFunc) Survey {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
 	s := Survey(health.Map(hosts, func(h Host) *Copy {
 		c := &Copy{Host: h}
 		c.Err = c.read(ctx, password)
+		c.isCurrent = slices.ContainsFunc(c.Sets, func(set sitebackup.SetInfo) bool { return set.Cluster == cluster })
 		return c
 	}))
+	// A worker must not be able to delete the peers' sets by presenting only a newer one.
+	if ofPeers := s.where(func(c *Copy) bool { return !c.IsWorker }).Primary(); ofPeers != nil {
+		for _, c := range s.where(func(c *Copy) bool { return c.IsWorker && c.isAheadOf(ofPeers) }) {
+			if slices.ContainsFunc(ofPeers.Sets, func(set sitebackup.SetInfo) bool { return !c.Has(set.ID) }) {
+				c.Err = c.foreignError()
+			}
+		}
+	}
 	primary := s.Primary()
-	for _, c := range s {
-		if c.exists() && c.Marker.ID != primary.Marker.ID {
+	for _, c := range s.where((*Copy).exists) {
+		if c.Marker.ID != primary.Marker.ID || c.hasDivergedFrom(primary) {
 			c.Err = c.foreignError()
 		}
 	}
 	return s
+}
+
+// hasDivergedFrom reports whether the copy has a set that the primary one cannot have deleted, because it never had it.
+func (c *Copy) hasDivergedFrom(primary *Copy) bool {
+	return c.isAheadOf(primary) || slices.ContainsFunc(c.Sets, func(own sitebackup.SetInfo) bool {
+		return !primary.Has(own.ID) && slices.ContainsFunc(primary.Sets, func(other sitebackup.SetInfo) bool { return other.Sequence == own.Sequence })
+	})
 }
 
 func (c *Copy) read(ctx context.Context, password PasswordFunc) (err error) {
@@ -94,7 +118,7 @@ func (c *Copy) foreignError() error {
 	if c.IsWorker {
 		daemon = "noded"
 	}
-	return fmt.Errorf("%s has other backups than this cluster's: move the directory %s out of the state directory of %s there (/var/lib/%[3]s by default), or delete it",
+	return fmt.Errorf("%s has backups of another cluster, or from a time when it was cut off: move the directory %s out of the state directory of %s there (/var/lib/%[3]s by default), or delete it",
 		c.Name, sitebackup.OnSiteDir, daemon)
 }
 
@@ -107,11 +131,8 @@ func (c *Copy) sequence() int64 {
 	return c.Sets[0].Sequence
 }
 
-// IsAheadOf reports whether the copy has a newer set than the other.
-func (c *Copy) IsAheadOf(other *Copy) bool { return c.exists() && c.sequence() > other.sequence() }
-
-// IsOn reports whether the copy is in the same directory as one from another survey.
-func (c *Copy) IsOn(other *Copy) bool { return c.Name == other.Name && c.IsWorker == other.IsWorker }
+// isAheadOf reports whether the copy has a newer set than the other.
+func (c *Copy) isAheadOf(other *Copy) bool { return c.exists() && c.sequence() > other.sequence() }
 
 // Limit is the size to which the copy may grow. It is exact after Measure.
 func (c *Copy) Limit() int64 { return c.Space.Limit(c.Bytes) }
@@ -121,9 +142,14 @@ func (c *Copy) Has(id string) bool {
 	return c.Err == nil && slices.ContainsFunc(c.Sets, func(set sitebackup.SetInfo) bool { return set.ID == id })
 }
 
-// Measure sets the size of each copy. It lists all their files.
+// Measure sets the size of each copy, and reads the free space again. It lists all their files.
 func (s Survey) Measure(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
 	health.Map(s, func(c *Copy) error {
+		if c.Err == nil {
+			c.Space, c.Err = c.Store.Space(ctx)
+		}
 		if c.exists() {
 			c.Bytes, c.Err = sizeOf(ctx, c.Store)
 		}
@@ -154,15 +180,22 @@ func preferTrue(a, b bool) int {
 	return 1
 }
 
-// Primary returns the copy with the newest set, or nil if no host that has answered has a copy.
+// Primary returns the copy with the newest set, or nil if no host that has answered has a copy. Among equal copies, the
+// role moves only to one with twice the space.
 func (s Survey) Primary() *Copy {
 	copies := s.where((*Copy).exists)
 	if len(copies) == 0 {
 		return nil
 	}
+	weight := func(c *Copy) int64 {
+		if c.Position == 1 {
+			return 2 * c.Space.Limit(0)
+		}
+		return c.Space.Limit(0)
+	}
 	return slices.MinFunc(copies, func(a, b *Copy) int {
-		return cmp.Or(cmp.Compare(b.sequence(), a.sequence()), preferTrue(!a.IsWorker, !b.IsWorker),
-			preferTrue(a.Position == 1, b.Position == 1), preferTrue(a.Position > 0, b.Position > 0), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(preferTrue(a.isCurrent, b.isCurrent), cmp.Compare(b.sequence(), a.sequence()), preferTrue(!a.IsWorker, !b.IsWorker),
+			cmp.Compare(weight(b), weight(a)), preferTrue(a.Position == 1, b.Position == 1), cmp.Compare(a.Name, b.Name))
 	})
 }
 
@@ -222,8 +255,8 @@ func (s Survey) errors() (err error) {
 func (s Survey) Second(primary *Copy) (*Copy, error) {
 	others := s.where(func(c *Copy) bool { return c != primary && (c.Node == "" || c.Node != primary.Node) })
 	usable := others.where(func(c *Copy) bool { return c.Err == nil })
-	// A copy that has outgrown its host stays, so that old sets are given up for it. A new one must fit.
-	if second := usable.where(func(c *Copy) bool { return c.exists() || c.Limit() > primary.Bytes }).roomiest(); second != nil {
+	// A copy that has outgrown its host stays, so that old sets are given up for it. A new one must have room to grow.
+	if second := usable.where(func(c *Copy) bool { return c.exists() || c.Limit() > primary.Bytes+primary.Bytes/2 }).roomiest(); second != nil {
 		return second, nil
 	}
 	switch {

@@ -33,6 +33,7 @@ func TestProperty_SurveyChoosesTheNewestCopyAndAnotherHost(t *testing.T) {
 			s := &memoryStore{isDown: rapid.IntRange(0, 3).Draw(t, "down") == 0}
 			s.space.AvailableBytes = rapid.Int64Range(0, 4).Draw(t, "free") * gib
 			sets := rapid.IntRange(0, 3).Draw(t, "sets")
+			w.counter = 0 // All copies have the same history.
 			for range sets {
 				w.backUp(s)
 			}
@@ -45,7 +46,7 @@ func TestProperty_SurveyChoosesTheNewestCopyAndAnotherHost(t *testing.T) {
 			node := fmt.Sprint("node", rapid.IntRange(0, i).Draw(t, "node"))
 			hosts = append(hosts, Host{Name: fmt.Sprint(i), Node: node, IsWorker: rapid.Bool().Draw(t, "worker"), Store: s})
 		}
-		survey := Inspect(ctx, hosts, ownPassword)
+		survey := Inspect(ctx, hosts, "", ownPassword)
 		survey.Measure(ctx)
 		primary := survey.Primary()
 		if (primary == nil) != (newest < 0) || primary != nil && len(primary.Sets) != newest {
@@ -65,14 +66,34 @@ func TestProperty_SurveyChoosesTheNewestCopyAndAnotherHost(t *testing.T) {
 	})
 }
 
+// Two copies may each have got sets of their own, as on the two sides of a split. Neither may overwrite the other.
+func TestProperty_DivergedCopyIsLeftAlone(t *testing.T) {
+	property.Check(t, 100, func(t *rapid.T) {
+		w, a, b := &writer{t: t}, &memoryStore{}, &memoryStore{}
+		w.backUp(a)
+		b.objects = a.snapshot()
+		added := [2]int{rapid.IntRange(0, 3).Draw(t, "sets of a"), rapid.IntRange(0, 3).Draw(t, "sets of b")}
+		for i, s := range []*memoryStore{a, b} {
+			for range added[i] {
+				w.backUp(s)
+			}
+		}
+		hosts := []Host{{Name: "a", Store: a}, {Name: "b", Store: b, IsWorker: rapid.Bool().Draw(t, "worker")}}
+		survey := Inspect(context.Background(), hosts, "", ownPassword)
+		if _, err := survey.Second(survey.Primary()); (err != nil) != (added[0] > 0 && added[1] > 0) {
+			t.Fatalf("got %v for the second copy after %v separate sets", err, added)
+		}
+	})
+}
+
 func TestSurvey_StartsNoNewBackupsWhileTheirHostsAreDown(t *testing.T) {
 	roomy := sitebackup.DiskSpace{AvailableBytes: 10 * gib}
 	hosts := []Host{{Name: "a", Store: &memoryStore{isDown: true}}, {Name: "b", Store: &memoryStore{space: roomy}}, {Name: "c", Store: &memoryStore{space: roomy}}}
-	if err := Inspect(t.Context(), hosts, ownPassword).Missing(); !errors.Is(err, sitebackup.ErrNoOnSiteBackups) {
+	if err := Inspect(t.Context(), hosts, "", ownPassword).Missing(); !errors.Is(err, sitebackup.ErrNoOnSiteBackups) {
 		t.Errorf("got %v although no host had a copy", err)
 	}
 	hosts[0].Position = 1
-	if err := Inspect(t.Context(), hosts, ownPassword).Missing(); errors.Is(err, sitebackup.ErrNoOnSiteBackups) || !strings.Contains(err.Error(), "a does not answer") {
+	if err := Inspect(t.Context(), hosts, "", ownPassword).Missing(); errors.Is(err, sitebackup.ErrNoOnSiteBackups) || !strings.Contains(err.Error(), "a does not answer") {
 		t.Errorf("got %v, want an error about the host that had the copy", err)
 	}
 }

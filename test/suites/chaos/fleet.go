@@ -27,7 +27,7 @@ const backupScript = `
 install -d -m 700 -o controld /var/backups/chaos
 cat >>/etc/controld/controld.yaml <<END
 backupDirectory: {peer: %s, path: /var/backups/chaos}
-backupInterval: 0s
+backupInterval: 744h
 backupVerifyInterval: 0s
 backupKeep: 2
 END`

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -91,7 +92,7 @@ func (m *Manager) survey(ctx context.Context) (onsite.Survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	return onsite.Inspect(ctx, hosts, keys.onSitePassword), ctx.Err()
+	return onsite.Inspect(ctx, hosts, clusterID(m.cluster), keys.onSitePassword), ctx.Err()
 }
 
 // connectOnSite returns the primary copy. With create, it starts the first one if the site has none.
@@ -133,8 +134,9 @@ func (m *Manager) createFirstCopy(ctx context.Context, c *connection) (sitebacku
 // Copies has the on-site backups as they were when a session was opened. It is not safe for concurrent use.
 type Copies struct {
 	onsite.Survey
-	manager *Manager
-	primary *onsite.Copy
+	manager  *Manager
+	primary  *onsite.Copy
+	password sitebackup.Secret
 }
 
 // limit measures the copies, and returns the budget for a backup.
@@ -147,35 +149,62 @@ func (c *Copies) limit(ctx context.Context) (*onsite.Budget, error) {
 	return onsite.NewBudget(c.primary, second), nil
 }
 
-func (c *Copies) mirror(to *onsite.Copy) onsite.Mirror {
-	return onsite.Mirror{From: c.primary.Store, To: copyStore{ObjectStore: to.Store, cluster: c.manager.cluster}, Throttle: c.manager.gateway.Throttle}
+func (c *Copies) mirror(from, to *onsite.Copy) onsite.Mirror {
+	return onsite.Mirror{From: from.Store, To: copyStore{ObjectStore: to.Store, cluster: c.manager.cluster}, Password: c.password, Throttle: c.manager.gateway.Throttle}
 }
 
-// Sync brings the second copy up to date, and then erases any others. With scrub, it also reads that copy back.
+// repair takes the repositories that the source has for a set, and that are known to be damaged or not.
+func (c *Copies) repair(ctx context.Context, from, to *onsite.Copy, damaged bool) (repaired int, _ error) {
+	sets, err := catalog.Catalog{Store: c.primary.Store, Password: c.password}.Sets(ctx)
+	if err != nil {
+		return 0, err
+	}
+	selected := map[string]bool{}
+	for _, set := range sets {
+		for _, data := range set.Parts() {
+			if from.Has(set.ID) && (set.Damage[data.Repository] != "") == damaged {
+				selected[data.Repository] = true
+			}
+		}
+	}
+	repaired, err = c.mirror(from, to).Repair(ctx, slices.Sorted(maps.Keys(selected)))
+	if repaired > 0 {
+		c.manager.peer.Log.Warn("replaced damaged files in a copy of the backups", "host", to.Name, "files", repaired)
+	}
+	return repaired, err
+}
+
+// RepairPrimary mends the repositories in which a verification has found damage, and reports whether it has changed any.
+func (c *Copies) RepairPrimary(ctx context.Context) (changed bool, errs error) {
+	for _, other := range c.others() {
+		repaired, err := c.repair(ctx, other, c.primary, true)
+		changed, errs = changed || repaired > 0, errors.Join(errs, err)
+	}
+	return changed, errs
+}
+
+func (c *Copies) others() onsite.Survey {
+	return slices.DeleteFunc(slices.Clone(c.Survey), func(o *onsite.Copy) bool { return o == c.primary || o.Err != nil || o.Marker.ID == "" })
+}
+
+// Sync brings the second copy up to date, and then erases any others. With scrub, it also reads that copy back. It leaves
+// the hosts alone that have returned since the session was opened, because their copies may be newer.
 func (c *Copies) Sync(ctx context.Context, scrub bool) error {
 	m := c.manager
-	survey, err := m.survey(ctx) // Hosts may have failed or returned during the run.
-	if err != nil {
-		return err
-	}
+	survey, primary := c.Survey, c.primary
 	survey.Measure(ctx)
-	primary, err := c.findPrimary(survey)
-	if err != nil {
-		return err
+	if primary.Err != nil {
+		return primary.Err
 	}
 	second, err := survey.Second(primary)
 	if err != nil {
 		return err
 	}
-	if err := c.mirror(second).Sync(ctx); err != nil {
+	if err := c.mirror(primary, second).Sync(ctx); err != nil {
 		return fmt.Errorf("copy them to %s: %w", second.Name, err)
 	}
 	if scrub {
-		repaired, err := c.mirror(second).Scrub(ctx)
-		if repaired > 0 {
-			m.peer.Log.Warn("replaced damaged files in a copy of the backups", "host", second.Name, "files", repaired)
-		}
-		if err != nil {
+		if _, err := c.repair(ctx, primary, second, false); err != nil {
 			return err
 		}
 	}
@@ -185,27 +214,10 @@ func (c *Copies) Sync(ctx context.Context, scrub bool) error {
 	return survey.EraseIf(ctx, func(o *onsite.Copy) bool { return o != primary && o != second })
 }
 
-// findPrimary returns the session's primary copy in a new survey. It refuses to overwrite a copy that has returned with newer
-// sets during the run. A set that the run has deleted does not count.
-func (c *Copies) findPrimary(survey onsite.Survey) (*onsite.Copy, error) {
-	i := slices.IndexFunc(survey, c.primary.IsOn)
-	if i < 0 {
-		return nil, fmt.Errorf("%s has left the cluster", c.primary.Name)
-	}
-	for _, other := range survey {
-		if other != survey[i] && other.IsAheadOf(c.primary) && other.IsAheadOf(survey[i]) {
-			return nil, fmt.Errorf("%s has returned with newer backups: run `controld backup create` again", other.Name)
-		}
-	}
-	return survey[i], survey[i].Err
-}
-
 // SyncPins gives the other copies the pins of the primary one.
 func (c *Copies) SyncPins(ctx context.Context) (errs error) {
-	for _, other := range c.Survey {
-		if other != c.primary && other.Err == nil && other.Marker.ID != "" {
-			errs = errors.Join(errs, c.mirror(other).SyncPins(ctx))
-		}
+	for _, other := range c.others() {
+		errs = errors.Join(errs, c.mirror(c.primary, other).SyncPins(ctx))
 	}
 	return errs
 }

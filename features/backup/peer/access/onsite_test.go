@@ -91,7 +91,7 @@ func TestOnSite_FollowsTheHostsThatRun(t *testing.T) {
 
 	f.hosts["a"].isDown = false
 	must(t, f.writeSet("3", 0).Copies.Sync(ctx, false))
-	f.wantSets("123,123,")
+	f.wantSets(",123,123")
 
 	// The restore of an older state loses the stored password.
 	keys, err := loadKeyring(f.peer)
@@ -100,7 +100,7 @@ func TestOnSite_FollowsTheHostsThatRun(t *testing.T) {
 		must(t, f.peer.Records.Write(ctx, map[string]any{sitebackup.PasswordsPrefix + id: nil}))
 	}
 	must(t, f.writeSet("4", 0).Copies.Sync(ctx, true))
-	f.wantSets("1234,1234,")
+	f.wantSets(",1234,1234")
 }
 
 func TestOnSite_StayUntilTheyAreOldAndUnpinned(t *testing.T) {
@@ -112,6 +112,7 @@ func TestOnSite_StayUntilTheyAreOldAndUnpinned(t *testing.T) {
 	f.wantSets("12,12,")
 
 	must(t, errors.Join(s.DeleteSet(ctx, "2"), s.SetPinned(ctx, "1", true)))
+	must(t, s.Copies.Sync(ctx, false))
 	s = f.writeSet("3", replacedCopiesAge)
 	must(t, s.Copies.Sync(ctx, false))
 	must(t, f.EraseReplacedCopies(ctx))

@@ -89,6 +89,9 @@ func (m *Manager) open(ctx context.Context, c *connection, a sitebackup.Access) 
 	if err != nil {
 		return nil, err
 	}
+	if c.copies != nil && c.copies.password == "" {
+		c.copies.password = password
+	}
 	s := m.newSession(c, password, a)
 	s.Handovers, s.OwnClusters = marker.Handovers, lineageOf(m.cluster).ownClusters(marker)
 	if c.copies != nil && marker.RecoveryKey == "" { // Only `controld backup init` has the key.

@@ -35,8 +35,6 @@ type backupRun struct {
 	isRetry bool
 	// hasInherited is set if the destination has sets that neither retention nor a deletion can remove.
 	hasInherited bool
-	// lacksRoom is set if a volume that earlier sets have was left out for lack of room.
-	lacksRoom bool
 	// atStart has the volumes from before the run began.
 	atStart []*volume
 	// cephFailure is the error of a job that could not reach Ceph.
@@ -128,7 +126,7 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 		return full || slices.ContainsFunc(failedBases, func(base string) bool { return hasBase(repository, base) })
 	}
 	retentionErr := b.applyRetention(ctx, b.session, hasLeftovers)
-	if retentionErr == nil {
+	if retentionErr == nil && !full {
 		retentionErr = b.makeRoom(ctx)
 	}
 	if retentionErr != nil {
@@ -136,14 +134,20 @@ func (b *backupRun) run(ctx context.Context, run sitebackup.Run, p *progress) (p
 	}
 	if b.session.copies != nil {
 		p.setStep("copying the backups to a second host")
-		problems = append(b.session.syncCopies(ctx, false), problems...)
+		copyProblems := b.session.syncCopies(ctx, false)
+		if len(copyProblems) > 0 && ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		if problems = append(copyProblems, problems...); len(copyProblems) > 0 && !full {
+			b.repeatOnce(ctx)
+		}
 	} else if !full && len(problems) == 0 && b.set.Scheduled {
 		if err := b.eraseReplacedCopies(ctx); err != nil {
 			b.log.Warn("cannot erase the on-site backups that the destination has replaced", "error", err)
 		}
 	}
 	if full && b.session.copies != nil {
-		err = fmt.Errorf("%w: free some space, or set backupDirectory, backupS3 or backupSSH in controld.yaml", err)
+		err = fmt.Errorf("%w: %s", err, roomAdvice)
 	} else if full {
 		err = fmt.Errorf("%w: add space, or remove sets with `controld backup delete` and lower backupKeep, backupKeepDaily, backupKeepWeekly or backupKeepMonthly", err)
 		if b.hasInherited {
@@ -172,7 +176,13 @@ func (b *backupRun) settleHolds(ctx context.Context, setWritten bool) {
 func (b *backupRun) scheduleRetry(ctx context.Context) {
 	known := failuresOf(b.lastSet)
 	isNew := func(name string) bool { return !slices.Contains(known, name) }
-	if !b.set.Scheduled || b.isRetry || !slices.ContainsFunc(failuresOf(b.set), isNew) {
+	if slices.ContainsFunc(failuresOf(b.set), isNew) {
+		b.repeatOnce(ctx)
+	}
+}
+
+func (b *backupRun) repeatOnce(ctx context.Context) {
+	if !b.set.Scheduled || b.isRetry {
 		return
 	}
 	if err := b.runs.updateAt(ctx, b.session.destination, func(s *sitebackup.State) { s.BackupRetry = b.set.Finished.Add(partialRetryDelay) }); err != nil {

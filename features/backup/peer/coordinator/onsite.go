@@ -1,10 +1,12 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
@@ -13,6 +15,7 @@ import (
 const (
 	// copyProblem marks a run after which only one host has the newest sets.
 	copyProblem = "the backups have no second copy: "
+	roomAdvice  = "free some space there, for example with `controld backup delete` or `controld volume erase`, or set backupDirectory, backupS3 or backupSSH in controld.yaml"
 	// A run that lacks room gives up at most maxSetsGivenUp old sets, and none of the newest minSets. A short lack of
 	// space therefore cannot erase the history.
 	maxSetsGivenUp, minSets = 2, 3
@@ -29,6 +32,29 @@ func (s session) syncCopies(ctx context.Context, scrub bool) []string {
 	return nil
 }
 
+// repairPrimaryCopy reports whether it has replaced damaged files with those of another host.
+func (c *coordinator) repairPrimaryCopy(ctx context.Context, s session) bool {
+	if s.copies == nil {
+		return false
+	}
+	changed, err := s.copies.RepairPrimary(ctx)
+	if err != nil {
+		c.log.Warn("cannot repair the backups from their second copy", "error", err)
+	}
+	return changed
+}
+
+// withoutRepairedCopy drops a run's problem with the second copy if a later run of the other kind has brought that up to date.
+func withoutRepairedCopy(run, other *sitebackup.Run) *sitebackup.Run {
+	isAboutCopy := func(problem string) bool { return strings.HasPrefix(problem, copyProblem) }
+	if run == nil || other == nil || other.Phase != sitebackup.PhaseSucceeded || !other.Finished.After(run.Finished) || slices.ContainsFunc(other.Problems, isAboutCopy) {
+		return run
+	}
+	rest := *run
+	rest.Problems = slices.DeleteFunc(slices.Clone(run.Problems), isAboutCopy)
+	return &rest
+}
+
 // saveVolumesThatFit is saveVolumes. If the on-site backups have too little room, it leaves out the volumes that need the
 // most, so that one large volume does not cost the others their backup.
 func (b *backupRun) saveVolumesThatFit(ctx context.Context, volumes []*volume) error {
@@ -36,6 +62,7 @@ func (b *backupRun) saveVolumesThatFit(ctx context.Context, volumes []*volume) e
 	if budget == nil {
 		return b.saveVolumes(ctx, volumes)
 	}
+	volumes = slices.SortedStableFunc(slices.Values(volumes), func(x, y *volume) int { return cmp.Compare(b.expectedBytes(x), b.expectedBytes(y)) })
 	for {
 		pending := slices.DeleteFunc(slices.Clone(volumes), func(v *volume) bool { return v.Outcome != "" })
 		if left, _ := budget.Room(); left <= 0 {
@@ -70,11 +97,17 @@ func (b *backupRun) saveVolumesThatFit(ctx context.Context, volumes []*volume) e
 	}
 }
 
+// expectedBytes is what a volume may add to the backups. One that they have is taken for small.
+func (b *backupRun) expectedBytes(v *volume) int64 {
+	if b.previous[v.UID].Snapshot != "" {
+		return 0
+	}
+	return v.CapacityBytes
+}
+
 func (b *backupRun) leaveOutForRoom(volumes ...*volume) {
 	for _, v := range volumes {
-		v.leaveOut(sitebackup.Failed, "there is no room for it, because "+b.session.budget.Describe()+
-			": free some space there, or set backupDirectory, backupS3 or backupSSH in controld.yaml")
-		b.lacksRoom = b.lacksRoom || b.previous[v.UID].Snapshot != ""
+		v.leaveOut(sitebackup.Failed, "there is no room for it, because "+b.session.budget.Describe()+": "+roomAdvice)
 	}
 }
 
@@ -98,9 +131,9 @@ func (b *backupRun) removeLeftovers(ctx context.Context, repository string) erro
 	return nil
 }
 
-// makeRoom gives up the oldest on-site sets if the next backup may not fit.
+// makeRoom gives up the oldest on-site sets if the next backup may not fit. The run has written its set.
 func (b *backupRun) makeRoom(ctx context.Context) error {
-	if b.session.budget == nil || !b.pruning.TryLock() {
+	if b.session.budget == nil || !b.session.budget.IsLasting || b.isRetry || !b.pruning.TryLock() {
 		return nil
 	}
 	defer b.pruning.Unlock()
@@ -110,11 +143,12 @@ func (b *backupRun) makeRoom(ctx context.Context) error {
 		return err
 	}
 	for range maxSetsGivenUp {
-		if left, total := b.session.budget.Room(); left > total/10 && !b.lacksRoom {
+		left, total := b.session.budget.Room()
+		if left > total/10 {
 			return nil
 		}
 		sets, err := b.session.Sets(ctx)
-		if err != nil {
+		if err != nil || left+historyBytes(sets) <= 0 { // In the second case, no deletion would help.
 			return err
 		}
 		id := oldestDispensable(sets, b.set.Scheduled, in.volumes(), restores)
@@ -127,6 +161,16 @@ func (b *backupRun) makeRoom(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// historyBytes estimates what the sets need beyond the newest one: about as much as each has added to the one before.
+func historyBytes(sets []sitebackup.SetInfo) (bytes int64) {
+	for _, set := range sets[:max(len(sets)-1, 0)] {
+		for _, data := range set.Parts() {
+			bytes += data.AddedBytes
+		}
+	}
+	return bytes
 }
 
 // oldestDispensable returns "" if all sets must stay. A manual run gives up no scheduled set.

@@ -34,6 +34,9 @@ func (r reporter) status() (sitebackup.Status, error) {
 		return sitebackup.Status{}, err
 	}
 	state.Describes, state.KeepForRollback = "", nil
+	if destination != sitebackup.OnSite {
+		state.Copies = nil
+	}
 	for i, v := range volumes {
 		volumes[i] = v.At(destination)
 	}
@@ -73,6 +76,11 @@ func (r reporter) warnings() (warnings []health.Warning) {
 		return health.FromMessages(health.BackupFailing, "", "cannot read the state of the backups: "+err.Error())
 	}
 	plan := newSchedule(r.settings.current())
+	s.Backup, s.Verify = withoutRepairedCopy(s.Backup, s.Verify), withoutRepairedCopy(s.Verify, s.Backup)
+	needsCopy := func(v sitebackup.VolumeStatus) bool { return !v.BoundSince.IsZero() }
+	if s.Destination == sitebackup.OnSite && !slices.ContainsFunc(s.Volumes, needsCopy) { // No run will replace the last results.
+		s.Backup, s.Verify, s.TestRestores = nil, nil, nil
+	}
 	warnings = slices.Concat(
 		health.FromMessages(health.BackupFailing, "", runProblem("backup", s.Backup, s.BackupScheduleFrom, plan.backupInterval)),
 		health.FromMessages(health.BackupNotVerified, "", runProblem("verification", s.Verify, s.VerifyScheduleFrom, plan.verifyInterval)),

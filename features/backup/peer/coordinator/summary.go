@@ -17,6 +17,8 @@ const (
 	claimSyncInterval = 30 * time.Second
 	// destinationSyncInterval is how long an exchanged disk can go unnoticed.
 	destinationSyncInterval = time.Hour
+	// missingCopyInterval replaces it while a host with on-site backups does not answer.
+	missingCopyInterval = 2 * time.Minute
 	// lacksDataReason marks the record of a PVC that needs a restore from another set.
 	lacksDataReason = "the PVC waits for a restore, because the restored set lacked its data"
 )
@@ -86,7 +88,10 @@ func (m *summary) sync(ctx context.Context, maxAge time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var err error
-	if time.Since(m.lastRead) >= maxAge || m.hasMissingCopy {
+	if m.hasMissingCopy {
+		maxAge = min(maxAge, missingCopyInterval)
+	}
+	if time.Since(m.lastRead) >= maxAge {
 		if err = m.readDestination(ctx); err == nil {
 			m.lastRead = time.Now()
 			return
@@ -110,7 +115,11 @@ func (m *summary) syncFromStore(ctx context.Context) error {
 func (m *summary) readDestination(ctx context.Context) error {
 	s, err := m.open(ctx, sitebackup.ReadOnly)
 	if errors.Is(err, sitebackup.ErrNoOnSiteBackups) {
-		return errors.Join(m.runs.updateAt(ctx, sitebackup.OnSite, func(state *sitebackup.State) { describeSets(state, nil) }), m.writeVolumes(ctx, sitebackup.OnSite, nil))
+		forget := func(state *sitebackup.State) {
+			describeSets(state, nil)
+			state.Copies = nil
+		}
+		return errors.Join(m.runs.updateAt(ctx, sitebackup.OnSite, forget), m.writeVolumes(ctx, sitebackup.OnSite, nil))
 	}
 	if err != nil {
 		return err
@@ -132,12 +141,15 @@ func (m *summary) readDestination(ctx context.Context) error {
 	}
 	return errors.Join(inventoryErr, m.writeVolumes(ctx, s.destination, volumeHistory(sets, isElsewhere)), m.runs.updateAt(ctx, s.destination, func(state *sitebackup.State) {
 		describeSets(state, sets)
-		state.RecoveryKeyOutdated, state.KeepForRollback, state.Copies = s.recoveryKeyOutdated, keep, copies
+		state.RecoveryKeyOutdated, state.KeepForRollback = s.recoveryKeyOutdated, keep
+		if s.copies != nil {
+			state.Copies = copies
+		}
 	}))
 }
 
 func describeSets(state *sitebackup.State, sets []sitebackup.SetInfo) {
-	state.LastGoodSet, state.LastGood, state.DamagedSets, state.InheritedSets, state.Copies = "", time.Time{}, nil, countInherited(sets), nil
+	state.LastGoodSet, state.LastGood, state.DamagedSets, state.InheritedSets = "", time.Time{}, nil, countInherited(sets)
 	for _, set := range sets {
 		if set.State == sitebackup.Complete && state.LastGoodSet == "" {
 			state.LastGoodSet, state.LastGood = set.ID, set.Started

@@ -35,6 +35,9 @@ func (c *coordinator) verify(ctx context.Context, id string, scheduled bool) (si
 		return strings.ToLower(rand.Text()[:10]), func(ctx context.Context, run sitebackup.Run, p *progress) ([]string, error) {
 			defer c.summary.refresh(ctx)
 			problems, err := c.checkSets(ctx, s, selected, snapshotsOf(all), p)
+			if err == nil && len(problems) > 0 && c.repairPrimaryCopy(ctx, s) {
+				problems, err = c.checkSets(ctx, s, selected, snapshotsOf(all), p)
+			}
 			if err != nil {
 				return problems, err
 			}

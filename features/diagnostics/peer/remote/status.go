@@ -96,6 +96,9 @@ func freeTexts(s *peer.Status) []*string {
 		}
 	}
 	if b := s.Backup; b != nil {
+		for i := range b.Copies {
+			texts = append(texts, &b.Copies[i].Error)
+		}
 		if b.Backup != nil {
 			texts = append(texts, &b.Backup.Error)
 			addAll(b.Backup.Problems)
