@@ -46,6 +46,10 @@ func (m *Manager) judgeTest(ctx context.Context, err error) error {
 	if failure.TooSmall != nil {
 		return &sitebackup.TooSmallError{Err: errors.New("the files do not fit into the scratch volume"), AtMost: *failure.TooSmall}
 	}
+	if failure.Killed {
+		m.log.Warn("a test restore was killed", "err", err)
+		return errors.New("the restore was killed, possibly for lack of memory")
+	}
 	m.log.Warn("a test restore failed", "err", err)
 	return sitebackup.TestFailure(fmt.Sprintf("%s: `journalctl -u noded` on the node has the details",
 		cmp.Or(strings.Join(failure.Causes, ", "), "restic cannot restore or read the data")))

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"errors"
+	"os/exec"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
@@ -16,12 +17,17 @@ type Error struct {
 	Causes   []string
 
 	Full, Damaged bool
-	TooSmall      *sitebackup.Footprint
+	// Killed means that the child or restic ended by a signal, as when the node runs out of memory.
+	Killed   bool
+	TooSmall *sitebackup.Footprint
 }
 
 func newError(err error) *Error {
 	e := &Error{Message: err.Error(), Full: errors.Is(err, sitebackup.ErrFull), Damaged: errors.Is(err, restic.ErrDamaged)}
 	e.Causes, e.HasNames = restic.CausesWithoutNames(err)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		e.Killed = !exit.Exited()
+	}
 	if tooSmall, ok := errors.AsType[*sitebackup.TooSmallError](err); ok {
 		e.TooSmall = &tooSmall.AtMost
 	}

@@ -99,7 +99,7 @@ func runChild(ctx context.Context, repository restic.Repository, req request) (r
 	}
 	if err != nil {
 		const cause = "the process that copies the volume's data ended unexpectedly"
-		return result{}, &Error{Message: fmt.Sprintf("%s: %.2000s", cause, err), HasNames: true, Causes: []string{cause}}
+		return result{}, &Error{Message: fmt.Sprintf("%s: %.2000s", cause, err), HasNames: true, Causes: []string{cause}, Killed: true}
 	}
 	var r result
 	if err := json.Unmarshal([]byte(output), &r); err != nil {

@@ -36,6 +36,7 @@ type Process struct {
 	process *os.Process
 	record  string
 	devices []uint64
+	skipped []uint64
 	stdin   *os.File
 	replies chan reply
 	exited  chan struct{}
@@ -122,9 +123,9 @@ func (p *Process) receive(ctx context.Context) error {
 	}
 }
 
-// Skip keeps During from freezing the file system on a device.
+// Skip keeps During from freezing the file system on a device. A freeze by a pre hook is still undone.
 func (p *Process) Skip(device uint64) {
-	p.devices = slices.DeleteFunc(p.devices, func(d uint64) bool { return d == device })
+	p.skipped = append(p.skipped, device)
 }
 
 // pausing admits one call of During with pods at a time, because the first to finish would resume a pod under the other.
@@ -151,7 +152,7 @@ func (p *Process) During(ctx context.Context, pods []string, timeout time.Durati
 		return err
 	}
 	cgroups = slices.DeleteFunc(cgroups, func(c cgroup) bool { return !c.thawed() }) // A checkpoint may have paused one.
-	message, err := json.Marshal(request{Format: recordFormat, Devices: p.devices, Cgroups: cgroups, Timeout: timeout})
+	message, err := json.Marshal(request{Format: recordFormat, Devices: p.devices, Skipped: p.skipped, Cgroups: cgroups, Timeout: timeout})
 	if err != nil {
 		return err
 	}

@@ -25,8 +25,10 @@ const recordFormat = 1
 
 // request is also stored as the record from which Recover thaws.
 type request struct {
-	Format  int           `json:"format"`
-	Devices []uint64      `json:"devices"`
+	Format  int      `json:"format"`
+	Devices []uint64 `json:"devices"`
+	// Skipped has the devices that the process does not freeze itself.
+	Skipped []uint64      `json:"skipped,omitempty"`
 	Cgroups []cgroup      `json:"cgroups"`
 	Timeout time.Duration `json:"timeout"`
 }
@@ -69,13 +71,6 @@ func serve(roots []blockdev.Root) {
 		}
 		return
 	}
-	roots = slices.DeleteFunc(roots, func(root blockdev.Root) bool {
-		skipped := !slices.Contains(req.Devices, root.Device)
-		if skipped {
-			root.Close()
-		}
-		return skipped
-	})
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, req.Timeout)
@@ -89,10 +84,22 @@ func serve(roots []blockdev.Root) {
 		cancel()
 	}()
 
+	var wg sync.WaitGroup
+	roots = slices.DeleteFunc(roots, func(root blockdev.Root) bool {
+		skipped := slices.Contains(req.Skipped, root.Device)
+		if skipped {
+			wg.Go(func() {
+				defer root.Close()
+				<-ctx.Done()
+				undoHookFreeze(root)
+			})
+		}
+		return skipped
+	})
+
 	// Each target has a goroutine that sends one result on each channel, so a hung disk keeps nothing else frozen.
 	targets := len(req.Cgroups) + len(roots)
 	frozen, thawed := make(chan error, targets), make(chan error, targets)
-	var wg sync.WaitGroup
 	for _, c := range req.Cgroups {
 		frozen <- c.freeze()
 		wg.Go(func() {

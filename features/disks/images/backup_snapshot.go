@@ -50,14 +50,14 @@ func (p *Pool) snapshotRoom(s poolSpace) int64 {
 }
 
 // makeSnapshotRoom takes space from the trash until need bytes are free. It returns what the whole trash would allow.
-func (p *Pool) makeSnapshotRoom(need int64) (fits bool, most int64, err error) {
+func (p *Pool) makeSnapshotRoom(need int64, ways ...func(disks.TrashedVolume) error) (fits bool, most int64, err error) {
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()
 	s, err := p.computeSpace()
 	if err != nil {
 		return false, 0, err
 	}
-	fits, err = p.makeRoom(s, func(s poolSpace) bool { return need <= p.snapshotRoom(s) })
+	fits, err = p.makeRoomBy(s, func(s poolSpace) bool { return need <= p.snapshotRoom(s) }, ways...)
 	return fits, p.snapshotRoom(s.afterFreeing(s.trashBytes)), err
 }
 
@@ -72,7 +72,7 @@ func (c *backupSnapshot) reserve(ctx context.Context) (_ backuppool.Copy, _ time
 		}
 	}()
 	need := min(c.size, minSnapshotRoom)
-	fits, room, err := p.makeSnapshotRoom(need)
+	fits, room, err := p.makeSnapshotRoom(need, p.releaseUnwrittenBlocks, p.eraseEarly)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -127,7 +127,8 @@ func (c *backupSnapshot) watchStore(ctx context.Context) {
 		if err != nil || used == checked {
 			continue
 		}
-		fits, _, err := c.pool.makeSnapshotRoom(0)
+		// Nobody knows how far the store will grow, so erasing deleted volumes could lose them and the backup too.
+		fits, _, err := c.pool.makeSnapshotRoom(0, c.pool.releaseUnwrittenBlocks)
 		if err != nil { // The pool's status reports a disk that cannot be read.
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/moby/sys/mountinfo"
@@ -89,11 +90,16 @@ func (d *device) Number() (major, minor uint32, err error) {
 	return unix.Major(number), unix.Minor(number), err
 }
 
+// holdMu keeps tidy from releasing a mapping between the two steps of Hold, which runs without the volume's lock.
+var holdMu sync.Mutex
+
 // Hold records its setting in the loop device. If the process dies between the steps, tidy releases the mapping.
 func (d *device) Hold(stay bool) error {
 	if d.mapping == nil {
 		return d.loop.Hold(stay)
 	}
+	holdMu.Lock()
+	defer holdMu.Unlock()
 	if stay {
 		if err := d.mapping.Hold(context.Background(), true); err != nil {
 			return err
@@ -163,7 +169,12 @@ func (p *Pool) tidy(ctx context.Context, name string, d *device) error {
 	if d.mapping == nil {
 		return mapper.DropSnapshots(ctx, d.loop.File)
 	}
-	if err := d.mapping.RemoveSnapshots(ctx); err != nil || d.loop.Held() {
+	if err := d.mapping.RemoveSnapshots(ctx); err != nil {
+		return err
+	}
+	holdMu.Lock()
+	defer holdMu.Unlock()
+	if err := d.loop.Refresh(); err != nil || d.loop.Held() {
 		return err
 	}
 	return d.mapping.Hold(ctx, false)

@@ -264,6 +264,16 @@ func (d *Device) SectorSize() (int, error) {
 // Held reports whether Hold(true) was in effect when the device was opened.
 func (d *Device) Held() bool { return d.info.Flags&unix.LO_FLAGS_AUTOCLEAR == 0 }
 
+// Refresh makes Held report the current setting.
+func (d *Device) Refresh() error {
+	info, err := unix.IoctlLoopGetStatus64(int(d.Fd()))
+	if err != nil {
+		return fmt.Errorf("get the status of %s: %w", d.Name(), err)
+	}
+	d.info = *info
+	return nil
+}
+
 // Hold sets whether the device stays attached after its last user closes it.
 func (d *Device) Hold(stay bool) error {
 	info, err := unix.IoctlLoopGetStatus64(int(d.Fd()))

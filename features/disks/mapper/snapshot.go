@@ -2,6 +2,7 @@ package mapper
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -46,7 +47,8 @@ func (d *Device) PrepareSnapshot(ctx context.Context, store *os.File) (*Snapshot
 	if err := d.load(ctx, origin); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{name: nameFor(store) + snapshotSuffix, origin: d}
+	// A dropped snapshot keeps its name while it is open, although its store's device can be reused.
+	s := &Snapshot{name: nameFor(store) + "." + rand.Text()[:8] + snapshotSuffix, origin: d}
 	s.File, err = create(ctx, d.loop, s.name, fmt.Sprintf("0 %d snapshot %s %s N %d", length, d.loop.Name(), store.Name(), chunkSectors))
 	if err != nil {
 		return nil, err
