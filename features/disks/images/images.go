@@ -29,7 +29,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/api/disks"
-	"github.com/tripod-cluster/tripod/features/disks/backuppool"
 	"github.com/tripod-cluster/tripod/features/disks/loop"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
@@ -67,7 +66,6 @@ type Pool struct {
 	runningCopies    runningCopies
 	snapshotUnsharer snapshotUnsharer
 	trashExpiry      disks.TrashExpiry
-	scratch          backuppool.ScratchSlot
 
 	mu               sync.Mutex
 	lastProbedPoolID string // the ID of the pool that was last probed

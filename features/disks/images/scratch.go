@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/features/disks/backuppool"
@@ -19,6 +20,14 @@ import (
 const scratchDirPrefix = ".gone-scratch-"
 
 var _ backuppool.ScratchPool = (*Pool)(nil)
+
+// scratchSlots has the slot of each pool's directory, because the eviction of pods frees space through a Pool of its own.
+var scratchSlots sync.Map
+
+func (p *Pool) scratchSlot() *backuppool.ScratchSlot {
+	slot, _ := scratchSlots.LoadOrStore(p.cfg.Dir, new(backuppool.ScratchSlot))
+	return slot.(*backuppool.ScratchSlot)
+}
 
 // WithScratch implements backuppool.ScratchPool.
 func (p *Pool) WithScratch(ctx context.Context, spec backuppool.ScratchSpec, use func(context.Context, disks.Device) error) (err error) {
@@ -61,7 +70,7 @@ func (p *Pool) allocateScratch(ctx context.Context, size int64) (_ context.Conte
 	if err := backuppool.CheckScratchFits(p.cfg.Name, size, free); err != nil {
 		return nil, nil, nil, err
 	}
-	ctx, release, err := p.scratch.Occupy(ctx)
+	ctx, release, err := p.scratchSlot().Occupy(ctx)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -93,14 +102,22 @@ func (p *Pool) createScratchImage(dir string, size int64) (*os.File, error) {
 
 // spaceAfterEviction measures the pool's space. If that is not enough, it first evicts the scratch volume.
 func (p *Pool) spaceAfterEviction(isEnough func(poolSpace) bool) (poolSpace, error) {
-	hadScratch := p.scratch.IsOccupied() // It may end by itself during the measurement.
+	dirs, err := filepath.Glob(p.path(scratchDirPrefix + "*")) // The volume may end by itself during the measurement.
+	if err != nil {
+		return poolSpace{}, err
+	}
 	s, err := p.computeSpace()
 	if err != nil || isEnough(s) {
 		return s, err
 	}
-	evicted, err := p.scratch.Evict()
-	if err != nil || !evicted && !hadScratch {
+	evicted, err := p.scratchSlot().Evict()
+	if err != nil || !evicted && len(dirs) == 0 {
 		return s, err
+	}
+	for _, dir := range dirs { // Keep may not yet have removed what a crash has left.
+		if err := p.eraseImageDir(dir); err != nil {
+			return s, err
+		}
 	}
 	p.awaitFreedBlocks()
 	return p.computeSpace()

@@ -46,7 +46,7 @@ func TestProperty_ScratchVolumeDisplacesNothing(t *testing.T) {
 				_, err := p.Create(ctx, disks.VolumeSpec{Name: "new", Size: before.free - mib})
 				return err
 			},
-			"the host": func() error { return p.FreeTrash(before.diskAvailable - mib) },
+			"the host": func() error { return newScratchTestPool(p.cfg.Dir).FreeTrash(before.diskAvailable - mib) },
 		}
 		need, neededErr := needs[rapid.SampledFrom([]string{"a volume", "the host"}).Draw(t, "need")], make(chan error, 1)
 		err = p.WithScratch(ctx, backuppool.ScratchSpec{Size: size}, func(scratchCtx context.Context, _ disks.Device) error {
@@ -66,6 +66,21 @@ func TestProperty_ScratchVolumeDisplacesNothing(t *testing.T) {
 			t.Fatalf("got the leftovers %v and the trash %v, want none and %d volumes", left, m.trashed(), deleted)
 		}
 	})
+}
+
+func TestCreate_TakesTheSpaceOfACrashedScratchVolume(t *testing.T) {
+	dir := disktest.Disk(t, "ext4", 64*mib)
+	p := newScratchTestPool(dir)
+	free := p.Pool(t.Context()).Free
+	_, image, _, err := p.allocateScratch(t.Context(), 8*mib)
+	if err != nil {
+		t.Fatal(err)
+	}
+	image.Close()
+	scratchSlots.Delete(dir)
+	if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "new", Size: free - mib}); err != nil {
+		t.Errorf("got %v, want the volume", err)
+	}
 }
 
 func TestKeep_ErasesTheScratchVolumeOnlyAfterACrash(t *testing.T) {

@@ -202,7 +202,7 @@ func (s poolSpace) bytesForWrites() int64 {
 }
 
 func (p *Pool) freeTrashUpTo(available func(poolSpace) int64) error {
-	if entries, _ := os.ReadDir(p.path(trashDir)); len(entries) == 0 && !p.scratch.IsOccupied() { // The pool's status reports a disk that cannot be read.
+	if entries, _ := os.ReadDir(p.path(trashDir)); len(entries) == 0 && !p.scratchSlot().IsOccupied() { // The pool's status reports a disk that cannot be read.
 		return nil
 	}
 	return p.withTrashLocked(func() error {
