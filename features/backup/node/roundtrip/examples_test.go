@@ -79,7 +79,9 @@ func TestRestore_KeepsWhatResticCannotRepresent(t *testing.T) {
 		must(t, v.link(deepest.child("[sparse]"), path{"*"}))
 		_, err = v.nest(nil, strings.Repeat("x", 255), 4090) // restic could save this one, but not restore it.
 		must(t, err)
-		n.wantIdentical(t, v, n.backup(t, v))
+		saved := n.backup(t, v)
+		n.wantIdentical(t, v, saved)
+		n.wantTestPassed(t, v, saved)
 	})
 	n.withVolume(t, "attributes", "xfs", 300*mib, func(t *testing.T, v *volume) {
 		file, year2300 := path{"file"}, unix.Timespec{Sec: 10413792000, Nsec: 1}
@@ -88,14 +90,18 @@ func TestRestore_KeepsWhatResticCannotRepresent(t *testing.T) {
 			v.addFlag(file, flagImmutable), v.mknod(path{"fifo"}, unix.S_IFIFO), v.link(path{"fifo"}, path{"same fifo"}),
 			v.setTime(nil, year2300), v.addFlag(nil, flagNoDump),
 		))
-		n.wantIdentical(t, v, n.backup(t, v))
+		saved := n.backup(t, v)
+		n.wantIdentical(t, v, saved)
+		n.wantTestPassed(t, v, saved)
 	})
 	n.withVolume(t, "special files that inherit nodump", "ext4", 16*mib, func(t *testing.T, v *volume) {
 		must(t, v.addFlag(nil, flagNoDump))
 		must(t, v.write(path{"file"}, 1, 100))
 		must(t, v.mknod(path{"device"}, unix.S_IFCHR))
 		must(t, v.at(path{"link"}, func(name string) error { return unix.Symlink("file", name) }))
-		n.wantIdentical(t, v, n.backup(t, v))
+		saved := n.backup(t, v)
+		n.wantIdentical(t, v, saved)
+		n.wantTestPassed(t, v, saved)
 	})
 }
 

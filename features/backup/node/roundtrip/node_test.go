@@ -190,10 +190,14 @@ func (n *node) wantIdentical(t rapid.TB, source *volume, saved sitebackup.Volume
 	if differences := compareTrees(listTree(t, restored.root), want); differences != "" {
 		t.Fatalf("the restored volume differs from the saved one:\n%s", differences)
 	}
+	return attempts
+}
+
+func (n *node) wantTestPassed(t rapid.TB, source *volume, saved sitebackup.Volume) {
+	t.Helper()
 	if last := n.testRestore(t, saved, source.poolName); last.Error != "" {
 		t.Fatalf("the test restore failed: %s", last.Error)
 	}
-	return attempts
 }
 
 // testRestore returns the last event of a test restore, with the sizes that the leader chooses. Nothing may be left of it.

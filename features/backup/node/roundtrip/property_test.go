@@ -61,6 +61,7 @@ func TestProperty_SavedVolumeComesBackIdentical(t *testing.T) {
 		if attempts := n.wantIdentical(t, a.volume, saved); isMeasured && attempts > 1 && !isFull && !a.ranOutOfSpace {
 			t.Fatalf("the restore took %d attempts, want the first size to fit %+v", attempts, saved.Footprint)
 		}
+		n.wantTestPassed(t, a.volume, saved)
 	})
 }
 
