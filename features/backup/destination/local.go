@@ -23,6 +23,8 @@ const (
 	maxLocalCalls = 256
 	// abandonDelay lets a working disk finish a cancelled operation, and remove its partial upload.
 	abandonDelay = time.Second
+	// copyBytes is the API server's HTTP/2 window of a request. Each read of a body costs a message to the sender.
+	copyBytes = 256 << 10
 )
 
 // localFS is the host's file system, for one operation.
@@ -178,7 +180,7 @@ func (l localFS) create(name string, r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if _, err = io.Copy(pacedwriter.Writer(f, f.Sync), r); err == nil {
+		if _, err = io.CopyBuffer(pacedwriter.Writer(f, f.Sync), r, make([]byte, copyBytes)); err == nil {
 			err = f.Sync()
 		}
 		return errors.Join(err, f.Close())

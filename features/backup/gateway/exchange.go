@@ -63,6 +63,9 @@ type throttledReader struct {
 }
 
 func (t throttledReader) Read(p []byte) (int, error) {
+	if t.limiter.Limit() == rate.Inf {
+		return t.source.Read(p)
+	}
 	n, err := t.source.Read(p[:min(len(p), chunkBytes)])
 	if err := t.limiter.WaitN(t.ctx, n); err != nil {
 		return 0, err
