@@ -28,7 +28,7 @@ func (d *Driver) Capture(ctx context.Context, req sitebackup.CaptureRequest) (si
 	g := new(group)
 	c, err := d.capture(ctx, g, req)
 	if errors.Is(err, freeze.ErrTimeout) {
-		err = fmt.Errorf("the volumes cannot be captured within backupFreezeTimeout (%v): raise it in controld.yaml on one peer and run `systemctl reload controld`, restart the pod on a host with the kernel module dm-snapshot, "+
+		err = fmt.Errorf("the volumes cannot be captured within backupFreezeTimeout (%v): raise it in controld.yaml on one peer and run `systemctl reload controld`, stop and start their pods while the kernel module dm-snapshot is available, "+
 			"or write a dump with a backup hook and annotate the PVC with %s=true", req.FreezeTimeout, sitebackup.LiveCopyAnnotation)
 	}
 	if err != nil {

@@ -144,7 +144,7 @@ func (v *volume) take(ctx context.Context) error {
 		return err
 	}
 	if after != before {
-		return fmt.Errorf("%s was written to while it was copied: stop what uses it outside its pods and %w, or restart its pods on a host with the kernel module dm-snapshot",
+		return fmt.Errorf("%s was written to while it was copied: stop what uses it outside its pods and %w, or stop and start its pods while the kernel module dm-snapshot is available",
 			v.source.Device.Name(), sitebackup.ErrDisturbed)
 	}
 	return nil
