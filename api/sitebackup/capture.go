@@ -87,5 +87,5 @@ type View struct {
 	MountID string
 	// Check, if set, returns an error if the view has lost its content, as a snapshot does when it runs out of space.
 	// What was read before such an error is not a backup.
-	Check func(context.Context) error
+	Check func(context.Context) error `json:"-"`
 }
