@@ -145,7 +145,9 @@ func TestDefaults_OnePeerWithLittleRoom(t *testing.T) {
 	)
 	var want string
 	s.step("one host", func(s site) {
-		peer.Run(s, "controld recovery-key --yes --recovery-key-file /srv/files/recovery.key; controld status")
+		peer.Run(s, "controld recovery-key --yes --recovery-key-file /root/recovery.key")
+		worker.WriteFile(s, "/root/recovery.key", peer.Run(s, "cat /root/recovery.key"))
+		peer.Await(s, "controld status")
 		for name, mebibytes := range map[string]int{"small": 8, "large": 200} {
 			s.Apply(s, "default", fmt.Sprintf(volumeWithPod, name))
 			peer.Await(s, fmt.Sprintf("kubectl exec deployment/%s -- sh -ec 'head -c %d /dev/urandom >/data/file; sync /data/file'", name, mebibytes<<20))
@@ -185,7 +187,7 @@ func TestDefaults_OnePeerWithLittleRoom(t *testing.T) {
 		worker.ExpectFailure(s, "controld backup list", "/var/lib/noded/backups")
 		worker.Run(s, `cp -r `+copyDir+` /var/backups/tripod; chown -R controld: /var/backups/tripod
 echo "backupDirectory: {peer: $(hostname), path: /var/backups/tripod}" >>/etc/controld/controld.yaml`)
-		s.Log(worker.ExpectFailure(s, "controld backup restore latest --site --yes --vip none --recovery-key /srv/files/recovery.key 2>&1", "do not have the supply", "Next steps"))
+		s.Log(worker.ExpectFailure(s, "controld backup restore latest --site --yes --vip none --recovery-key /root/recovery.key 2>&1", "do not have the supply", "Next steps"))
 		worker.JoinNode(s, worker)
 		worker.AwaitEqual(s, checksum, want)
 	})
