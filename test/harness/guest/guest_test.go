@@ -16,7 +16,7 @@ func TestRelayFindsTheExitCode(t *testing.T) {
 		exitMark + "nonsense\n":                     -1,
 		"[ 99.1] watchdog: BUG: soft lockup - CPU#0 stuck for 134s!\n[ 99.1] Kernel panic - not syncing: softlockup: hung tasks\n": stoodStill,
 	} {
-		if got := relay(strings.NewReader(text)); got != want {
+		if got, _ := relay(strings.NewReader(text)); got != want {
 			t.Errorf("%q: exit code %d, want %d", text, got, want)
 		}
 	}

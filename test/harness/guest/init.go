@@ -59,6 +59,15 @@ func runJob() (int, error) {
 			fmt.Fprintf(os.Stderr, "guest init: module %s: %v\n", filepath.Base(m), err)
 		}
 	}
+	if j.Disk {
+		if err := os.MkdirAll(diskDir, 0o755); err != nil {
+			return 0, err
+		}
+		if err := unix.Mount("/dev/vda", diskDir, "ext4", 0, ""); err != nil {
+			return 0, fmt.Errorf("mount the disk: %w", err)
+		}
+		j.Env = append(j.Env, "TMPDIR="+diskDir)
+	}
 	lo, err := netlink.LinkByName("lo")
 	if err == nil {
 		err = netlink.LinkSetUp(lo)

@@ -23,6 +23,7 @@ type job struct {
 	Args     []string
 	Env      []string
 	Modules  []string // files, in load order
+	Disk     bool     // whether to mount the virtual disk
 }
 
 const (
@@ -31,7 +32,12 @@ const (
 	// resetMark, followed by a kernel message, announces that the guest will end with that message, which then counts
 	// as exit code 0. The mark alone withdraws the announcement.
 	resetMark = "GUEST-RESET"
-	jobFile   = base + "/job.json"
+	// powerCutMark makes the launcher kill QEMU and boot again with the same disk. The programs then start again, and
+	// find the text that followed the mark in the variable powerCutEnv.
+	powerCutMark = "GUEST-POWER-CUT "
+	powerCutEnv  = "GUEST_POWER_CUT"
+	diskDir      = "/var/tmp" // where the guest mounts its disk
+	jobFile      = base + "/job.json"
 )
 
 type list []string
@@ -41,7 +47,7 @@ func (l *list) Set(s string) error { *l = append(*l, s); return nil }
 
 type options struct {
 	root, qemu, mem string
-	line            string
+	line, diskSize  string
 	smp             int
 	timeout         time.Duration
 	kmsg, bare      bool
@@ -58,6 +64,7 @@ func parse(args []string) (*options, error) {
 	fs.StringVar(&o.root, "root", "", "tree of an unpacked Debian kernel package (boot/vmlinuz-*, lib/modules/*)")
 	fs.StringVar(&o.qemu, "qemu", "qemu-system-x86_64", "QEMU's program")
 	fs.StringVar(&o.mem, "mem", "768M", "the guest's memory")
+	fs.StringVar(&o.diskSize, "disk", "", "the size, such as 8G, of a disk with ext4 that is the guest's TMPDIR and survives its power cuts")
 	fs.IntVar(&o.smp, "smp", 1, "the guest's processors")
 	fs.DurationVar(&o.timeout, "timeout", 15*time.Minute, "give up after this long")
 	fs.BoolVar(&o.kmsg, "kmsg", false, "show the kernel's messages")
@@ -92,17 +99,33 @@ func launch(args []string) (int, error) {
 		return 0, err
 	}
 	defer os.RemoveAll(work)
-	initrd := filepath.Join(work, "initrd")
-	if err := writeInitramfs(initrd, o, modules); err != nil {
-		return 0, fmt.Errorf("make the guest's file system: %w", err)
+	initrd, disk := filepath.Join(work, "initrd"), filepath.Join(work, "disk")
+	if o.diskSize != "" {
+		if out, err := exec.Command("mkfs.ext4", "-q", "-E", "assume_storage_prezeroed=1", disk, o.diskSize).CombinedOutput(); err != nil {
+			return 0, fmt.Errorf("make the guest's disk: %w: %s", err, out)
+		}
 	}
-	code, err := boot(o, kernel, initrd)
-	if errors.Is(err, errStoodStill) {
-		fmt.Println("guest: " + err.Error() + "; where it did is above. It starts once more")
-		code, err = boot(o, kernel, initrd)
+	for deadline := time.Now().Add(o.timeout); ; o.timeout = time.Until(deadline) {
+		if err := writeInitramfs(initrd, o, modules); err != nil {
+			return 0, fmt.Errorf("make the guest's file system: %w", err)
+		}
+		code, err := boot(o, kernel, initrd, disk)
+		if errors.Is(err, errStoodStill) {
+			fmt.Println("guest: " + err.Error() + "; where it did is above. It starts once more")
+			code, err = boot(o, kernel, initrd, disk)
+		}
+		cut, ok := errors.AsType[*powerCutError](err)
+		if !ok {
+			return code, err
+		}
+		o.env = append(o.env, powerCutEnv+"="+cut.note) // The last value of a variable counts.
 	}
-	return code, err
 }
+
+// powerCutError ends a boot whose program has asked for a power cut.
+type powerCutError struct{ note string }
+
+func (*powerCutError) Error() string { return "the guest's power was cut" }
 
 // errStoodStill: processors of the guest ran in the kernel without an end. That was seen once in some hundred runs, on
 // a machine that emulates them; what makes a kernel do it does so again.
@@ -133,7 +156,7 @@ func writeInitramfs(path string, o *options, moduleDir string) error {
 	c.file("/init", self, 0o755)
 	c.device("/dev/console", 5, 1)
 	c.device("/dev/null", 1, 3)
-	j := job{Args: o.args, Env: o.env}
+	j := job{Args: o.args, Env: o.env, Disk: o.diskSize != ""}
 	for _, host := range o.programs {
 		program := base + "/" + filepath.Base(host)
 		c.program(program, host)
@@ -142,6 +165,9 @@ func writeInitramfs(path string, o *options, moduleDir string) error {
 	modules := []string(o.modules)
 	if !o.bare {
 		modules = append(strings.Fields(wantedModules), modules...)
+	}
+	if j.Disk {
+		modules = append(modules, "virtio_pci", "virtio_blk", "ext4")
 	}
 	files, err := moduleFiles(moduleDir, modules)
 	if err != nil {
@@ -168,7 +194,7 @@ func writeInitramfs(path string, o *options, moduleDir string) error {
 	return errors.Join(c.err, buf.Flush(), f.Close())
 }
 
-func boot(o *options, kernel, initrd string) (int, error) {
+func boot(o *options, kernel, initrd, disk string) (int, error) {
 	// Who stands still for two minutes ends with a trace. Less may be a busy machine.
 	line := "console=ttyS0 watchdog_thresh=60 softlockup_panic=1 panic=-1 reboot=t tsc=unstable no_timer_check random.trust_cpu=on mitigations=off nokaslr"
 	if o.line != "" {
@@ -184,6 +210,9 @@ func boot(o *options, kernel, initrd string) (int, error) {
 	cmd := exec.Command(o.qemu, "-M", "q35", "-accel", "tcg,thread=single", "-cpu", "max", "-smp", strconv.Itoa(o.smp), "-m", o.mem,
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-serial", "stdio",
 		"-kernel", kernel, "-initrd", initrd, "-append", line)
+	if o.diskSize != "" { // Killing QEMU does not affect this machine's page cache, so flushes are not needed.
+		cmd.Args = append(cmd.Args, "-drive", "file="+disk+",format=raw,if=virtio,cache=unsafe")
+	}
 	if o.virtualTime {
 		cmd.Args = append(cmd.Args, "-icount", "shift=1,sleep=off")
 	}
@@ -215,12 +244,18 @@ func boot(o *options, kernel, initrd string) (int, error) {
 		}
 		_ = cmd.Process.Kill()
 	}()
-	code := relay(out)
+	code, cut := relay(out)
+	if cut != nil {
+		_ = cmd.Process.Kill() // Wait notices if it has exited already.
+	}
 	err = cmd.Wait()
 	select {
 	case e := <-why:
 		return 0, e
 	default:
+	}
+	if cut != nil {
+		return 0, cut
 	}
 	if code == stoodStill {
 		return 0, errStoodStill
@@ -235,7 +270,8 @@ func boot(o *options, kernel, initrd string) (int, error) {
 const stoodStill = -2
 
 // relay copies the guest's console to standard output and picks the exit code out of it; below 0: there was none.
-func relay(r io.Reader) int {
+// It returns at once if the guest asks for a power cut.
+func relay(r io.Reader) (int, *powerCutError) {
 	code, resetMessage := -1, ""
 	br := bufio.NewReader(r)
 	for {
@@ -247,6 +283,9 @@ func relay(r io.Reader) int {
 			}
 		} else if code < 0 { // what follows is the kernel's farewell
 			fmt.Print(line)
+			if note, ok := strings.CutPrefix(line, powerCutMark); ok {
+				return code, &powerCutError{strings.TrimSpace(note)}
+			}
 			if strings.Contains(line, "Kernel panic - not syncing: softlockup") {
 				code = stoodStill
 			}
@@ -257,7 +296,7 @@ func relay(r io.Reader) int {
 			}
 		}
 		if err != nil {
-			return code
+			return code, nil
 		}
 	}
 }
