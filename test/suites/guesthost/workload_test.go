@@ -87,11 +87,14 @@ func (w workload) checkConfinement() {
 
 func (w workload) checkVolume() {
 	got := strings.Fields(w.runInPod("server", "cat /data/index.html; df -Pm /data | tail -n 1"))
-	if len(got) < 2 || got[0] != w.page || !strings.HasPrefix(got[1], "/dev/loop") {
-		w.Fatalf("got the page and the file system %q, want %s on a loop device", got, w.page)
+	if len(got) < 2 || got[0] != w.page || !strings.HasPrefix(got[1], "/dev/") {
+		w.Fatalf("got the page and the file system %q, want %s on a block device", got, w.page)
 	}
 	if out := w.runInPod("server", "busybox fallocate -l 100000000 /data/large 2>&1 || true; rm /data/large"); !strings.Contains(out, "No space left") {
 		w.Errorf("allocating 100 MB on a volume of 64 MiB: got %q, want no space left", out)
+	}
+	if table := runOnHost(w.T, "dmsetup table %s", got[1]); !strings.Contains(table, " linear 7:") {
+		w.Errorf("got the table %q, want a linear mapping of a loop device", table)
 	}
 	properties := runOnHost(w.T, "udevadm trigger --settle %[1]s; udevadm info -q property %[1]s", got[1])
 	if strings.Contains(properties, "ID_FS_TYPE=") || !strings.Contains(properties, "UDEV_DISABLE_PERSISTENT_STORAGE_RULES_FLAG=1") {
@@ -162,7 +165,7 @@ func (w workload) checkReboot() {
 func (w workload) checkVolumeDeletion() {
 	bed.Kubectl(w, "-n", w.name, "delete", "pods,pvc", "--all")
 	await(w.T, "the volume and its loop device are removed", func() error {
-		if left := runOnHost(w.T, "losetup --all; ls /var/lib/noded/disks/volumes"); left != "" {
+		if left := runOnHost(w.T, "losetup --all; ls /dev/mapper | grep tripod; ls /var/lib/noded/disks/volumes"); left != "" {
 			return fmt.Errorf("got %q, want nothing", left)
 		}
 		return nil
