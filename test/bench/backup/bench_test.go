@@ -44,19 +44,20 @@ systemctl restart noded`
 const workloadManifest = `
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: data}
+metadata: {name: %[3]s, labels: {bench: backup}}
 spec:
-  storageClassName: local-%s
+  storageClassName: local-%[1]s
   accessModes: [ReadWriteOnce]
-  resources: {requests: {storage: %dMi}}
+  resources: {requests: {storage: %[2]dMi}}
 ---
 apiVersion: v1
 kind: Pod
-metadata: {name: data}
+metadata: {name: %[3]s, labels: {bench: backup}}
 spec:
   terminationGracePeriodSeconds: 1
   containers: [{name: web, image: "tripod.local/web:1", volumeMounts: [{name: data, mountPath: /data}]}]
-  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: %[3]s}}]
+---
 `
 
 // writerScript appends the time to a file every 20 ms, without starting processes.
@@ -93,6 +94,10 @@ func TestBench(t *testing.T) {
 			})
 		}
 	}
+	t.Run("PVCs", func(t *testing.T) {
+		figures = append(figures, timeManyVolumes(t, bed)...)
+		clean(t, h)
+	})
 	figures = append(figures, figure.Load())
 	testbed.Must(t, figure.Publish(os.Getenv("TRIPOD_BENCH"), "backup", figures))
 	var table strings.Builder
@@ -111,7 +116,7 @@ type volume struct {
 
 func createVolume(t *testing.T, bed *testbed.Testbed, pool string, mib int64) volume {
 	h := bed.Host(1)
-	bed.Apply(t, "default", fmt.Sprintf(workloadManifest, pool, mib+mib/20+150))
+	bed.Apply(t, "default", fmt.Sprintf(workloadManifest, pool, mib+mib/20+150, "data"))
 	h.Run(t, "kubectl wait --for=condition=Ready --timeout=4m pod/data || { kubectl describe pod,pvc; noded status; exit 1; }")
 	dir := h.Run(t, `findmnt -rno TARGET | grep -m1 "$(kubectl get pod data -o jsonpath='{.metadata.uid}')/.*$(kubectl get pvc data -o jsonpath='{.spec.volumeName}')"`)
 	v := volume{h, pool, testbed.Quote(dir), mib << 20}
@@ -124,15 +129,9 @@ func compare(t *testing.T, v volume) []figure.Figure {
 	h := v.host
 	plainTime, plainGap := v.measure(t, func() { h.Run(t, "cd "+v.dir+"; "+plainScript) })
 	h.Run(t, "rm -r /var/backups/plain")
-	for _, daemon := range daemons {
-		h.Run(t, "echo 5 >"+procDir(daemon)+"/clear_refs")
-	}
+	usage := watchDaemons(t, h)
 	var set sitebackup.SetInfo
-	ourTime, ourGap := v.measure(t, func() {
-		var err error
-		set, err = testbed.Decode[sitebackup.SetInfo](h, "controld backup create -o json")
-		testbed.Must(t, err)
-	})
+	ourTime, ourGap := v.measure(t, func() { set = createSet(t, h) })
 	method := map[string]sitebackup.Method{"xfs": sitebackup.MethodSnapshot, "ext4": sitebackup.MethodCopy}[v.pool]
 	if len(set.Volumes) != 1 || set.Volumes[0].Method != method || set.Volumes[0].Data.Bytes < v.bytes || set.Volumes[0].Data.AddedBytes < v.bytes/2 {
 		t.Fatalf("got %+v, want one %s of %d bytes that adds at least half as many", set, method, v.bytes)
@@ -142,11 +141,36 @@ func compare(t *testing.T, v volume) []figure.Figure {
 		figure.Alone("freeze", "s", set.Volumes[0].PauseSeconds),
 		figure.Less("longest gap between writes", "s", ourGap, plainGap),
 	}
-	for _, daemon := range daemons {
-		figures = append(figures, figure.Alone("peak memory of "+daemon, "MiB", number(t, h, "awk '/^VmHWM/ { print $2 / 1024 }' "+procDir(daemon)+"/status")))
-	}
+	figures = append(figures, usage()...)
 	h.Run(t, "controld backup delete --yes "+set.ID)
 	return figures
+}
+
+func createSet(t *testing.T, h testbed.Host) sitebackup.SetInfo {
+	t.Helper()
+	set, err := testbed.Decode[sitebackup.SetInfo](h, "controld backup create -o json")
+	testbed.Must(t, err)
+	return set
+}
+
+// watchDaemons returns a function that measures the daemons' peak memory and CPU time since the call.
+func watchDaemons(t *testing.T, h testbed.Host) func() []figure.Figure {
+	cpuSeconds := func(daemon string) float64 {
+		return number(t, h, "awk -v hz=$(getconf CLK_TCK) '{ print ($14 + $15) / hz }' "+procDir(daemon)+"/stat")
+	}
+	before := map[string]float64{}
+	for _, daemon := range daemons {
+		h.Run(t, "echo 5 >"+procDir(daemon)+"/clear_refs")
+		before[daemon] = cpuSeconds(daemon)
+	}
+	return func() (figures []figure.Figure) {
+		for _, daemon := range daemons {
+			figures = append(figures,
+				figure.Alone("peak memory of "+daemon, "MiB", number(t, h, "awk '/^VmHWM/ { print $2 / 1024 }' "+procDir(daemon)+"/status")),
+				figure.Alone("CPU time of "+daemon, "s", cpuSeconds(daemon)-before[daemon]))
+		}
+		return figures
+	}
 }
 
 // measure returns the duration of backup and the longest gap between writes to the volume, in seconds.
@@ -164,8 +188,9 @@ func (v volume) measure(t *testing.T, backup func()) (duration, gap float64) {
 
 // clean deletes the workload, and returns its space to the machine.
 func clean(t *testing.T, h testbed.Host) {
-	h.Run(t, "systemctl stop 'bench-writer*'; rm -rf /var/backups/plain; kubectl delete --ignore-not-found pod/data pvc/data")
+	h.Run(t, "systemctl stop 'bench-writer*'; rm -rf /var/backups/plain; kubectl delete pods,pvc -l bench=backup")
 	h.AwaitEqual(t, "kubectl get pv -o name", "")
+	h.Run(t, "rm -rf /mnt/{xfs,ext4}/pool/trash/*") // Only their space matters.
 	// xfs frees the blocks of a deleted file in the background.
 	h.Await(t, `for fs in xfs ext4; do sync -f /mnt/$fs; fstrim /mnt/$fs; test "$(du -m /var/lib/containerd/bench-$fs.img | cut -f1)" -lt 1024; done`)
 }
