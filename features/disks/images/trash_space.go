@@ -206,11 +206,11 @@ func (p *Pool) freeTrashUpTo(available func(poolSpace) int64) error {
 		return nil
 	}
 	return p.withTrashLocked(func() error {
-		s, err := p.spaceAfterEviction(func(s poolSpace) bool { return s.diskAvailable >= available(s) }, p.releaseUnwrittenBlocks, p.eraseEarly)
+		s, err := p.spaceAfterEviction(func(s poolSpace) bool { return s.diskAvailable >= available(s) })
 		if err != nil {
 			return err
 		}
-		_, err = p.reclaimTrash(func(freed int64) bool { return s.diskAvailable+freed >= available(s) })
+		_, err = p.reclaimTrash(func(freed int64) bool { return s.diskAvailable+freed >= available(s) }, p.releaseUnwrittenBlocks, p.eraseEarly)
 		return err
 	})
 }
