@@ -49,16 +49,15 @@ func (p *Pool) snapshotRoom(s poolSpace) int64 {
 	return s.diskAvailable - s.reservationShortfall - keptFree - p.backupBytes.Load()
 }
 
-// makeSnapshotRoom takes space from the trash until need bytes are free. It returns what the whole trash would allow.
-func (p *Pool) makeSnapshotRoom(need int64, ways ...func(disks.TrashedVolume) error) (fits bool, most int64, err error) {
+// makeSnapshotRoom takes space from the trash if the stores have taken too much, and reports whether that was enough.
+func (p *Pool) makeSnapshotRoom() (fits bool, err error) {
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()
 	s, err := p.computeSpace()
 	if err != nil {
-		return false, 0, err
+		return false, err
 	}
-	fits, err = p.makeRoomBy(s, func(s poolSpace) bool { return need <= p.snapshotRoom(s) }, ways...)
-	return fits, p.snapshotRoom(s.afterFreeing(s.trashBytes)), err
+	return p.makeRoom(s, func(s poolSpace) bool { return p.snapshotRoom(s) >= 0 })
 }
 
 func (c *backupSnapshot) reserve(ctx context.Context) (_ backuppool.Copy, _ time.Duration, err error) {
@@ -71,12 +70,12 @@ func (c *backupSnapshot) reserve(ctx context.Context) (_ backuppool.Copy, _ time
 			err = errors.Join(err, c.Remove(context.WithoutCancel(ctx)))
 		}
 	}()
-	need := min(c.size, minSnapshotRoom)
-	fits, room, err := p.makeSnapshotRoom(need, p.releaseUnwrittenBlocks, p.eraseEarly)
+	s, err := p.computeSpace()
 	if err != nil {
 		return nil, 0, err
 	}
-	if !fits {
+	room := p.snapshotRoom(s.afterFreeing(s.trashBytes)) // The trash is erased only when the store really needs its space.
+	if need := min(c.size, minSnapshotRoom); room < need {
 		return nil, 0, backuppool.NoSpaceError(p.cfg.Name, need, room)
 	}
 	if c.origin, err = findDevice(c.image); err != nil {
@@ -127,8 +126,7 @@ func (c *backupSnapshot) watchStore(ctx context.Context) {
 		if err != nil || used == checked {
 			continue
 		}
-		// Nobody knows how far the store will grow, so erasing deleted volumes could lose them and the backup too.
-		fits, _, err := c.pool.makeSnapshotRoom(0, c.pool.releaseUnwrittenBlocks)
+		fits, err := c.pool.makeSnapshotRoom()
 		if err != nil { // The pool's status reports a disk that cannot be read.
 			continue
 		}

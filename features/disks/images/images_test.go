@@ -270,9 +270,11 @@ func TestDelete_RejectsVolumeInUse(t *testing.T) {
 	p := newPool(t, t.TempDir())
 	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: "ext4"}))
 	_, unmount := mountVolume(t, p, "v")
+	device := must[disks.Device](t)(p.Inspect("v"))
+	noError(t, device.Close())
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := p.Delete(ctx, "v"); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "/dev/loop") {
+	if err := p.Delete(ctx, "v"); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), device.Name()+" is mounted") {
 		t.Fatal(err)
 	}
 	unmount()

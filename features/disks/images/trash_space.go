@@ -54,11 +54,6 @@ func ownBytes(path string, withShared bool) (int64, error) {
 // makeRoom takes space from the trash until the pool's space is enough. It takes none, and returns false, if all of it
 // would not be enough.
 func (p *Pool) makeRoom(s poolSpace, isEnough func(poolSpace) bool) (bool, error) {
-	return p.makeRoomBy(s, isEnough, p.releaseUnwrittenBlocks, p.eraseEarly)
-}
-
-// makeRoomBy is makeRoom with the given ways of reclaiming the trash.
-func (p *Pool) makeRoomBy(s poolSpace, isEnough func(poolSpace) bool, ways ...func(disks.TrashedVolume) error) (bool, error) {
 	if isEnough(s) {
 		return true, nil
 	}
@@ -73,17 +68,17 @@ func (p *Pool) makeRoomBy(s poolSpace, isEnough func(poolSpace) bool, ways ...fu
 	if s, err = p.spaceAfterEviction(isEnough); err != nil { // The trash may have changed before it was locked.
 		return false, err
 	}
-	return p.reclaimTrash(func(freed int64) bool { return isEnough(s.afterFreeing(freed)) }, ways...)
+	return p.reclaimTrash(func(freed int64) bool { return isEnough(s.afterFreeing(freed)) })
 }
 
-func (p *Pool) eraseEarly(v disks.TrashedVolume) error {
-	p.cfg.Log.Warn("erasing a deleted volume early, because its space is needed", "volume", v.Handle, "claim", v.Claim)
-	return p.eraseTrashed(disks.NameOf(v.Handle))
-}
-
-// reclaimTrash applies each way to the deleted volumes, oldest first, until enough is freed. It needs the lock of the trash.
-func (p *Pool) reclaimTrash(isEnough func(freed int64) bool, ways ...func(disks.TrashedVolume) error) (bool, error) {
+// reclaimTrash frees the blocks that the deleted volumes have reserved but not written. If that is not enough, it erases
+// the volumes, oldest first. It needs the lock of the trash.
+func (p *Pool) reclaimTrash(isEnough func(freed int64) bool) (bool, error) {
 	all, listErr := p.listTrash()
+	erase := func(v disks.TrashedVolume) error {
+		p.cfg.Log.Warn("erasing a deleted volume early, because its space is needed", "volume", v.Handle, "claim", v.Claim)
+		return p.eraseTrashed(disks.NameOf(v.Handle))
+	}
 	var freed int64
 	defer func() {
 		if freed > 0 {
@@ -91,7 +86,7 @@ func (p *Pool) reclaimTrash(isEnough func(freed int64) bool, ways ...func(disks.
 		}
 	}()
 	withShared := p.checkReflink() == nil
-	for _, reclaim := range ways {
+	for _, reclaim := range []func(disks.TrashedVolume) error{p.releaseUnwrittenBlocks, erase} {
 		for _, v := range all {
 			if isEnough(freed) {
 				return true, nil
@@ -210,7 +205,7 @@ func (p *Pool) freeTrashUpTo(available func(poolSpace) int64) error {
 		if err != nil {
 			return err
 		}
-		_, err = p.reclaimTrash(func(freed int64) bool { return s.diskAvailable+freed >= available(s) }, p.releaseUnwrittenBlocks, p.eraseEarly)
+		_, err = p.reclaimTrash(func(freed int64) bool { return s.diskAvailable+freed >= available(s) })
 		return err
 	})
 }
