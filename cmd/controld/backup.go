@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
-	"github.com/tripod-cluster/tripod/features/backup/destination"
+	"github.com/tripod-cluster/tripod/features/backup/configured"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -135,7 +135,7 @@ func (f *flags) listBackupSetsOnAnyHost(ctx context.Context) ([]sitebackup.SetIn
 	if !cfg.HasBackupDestination() {
 		return nil, f.noDestinationError()
 	}
-	store, err := destination.Open(cfg)
+	store, err := configured.Open(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
-	"github.com/tripod-cluster/tripod/features/backup/destination"
+	"github.com/tripod-cluster/tripod/features/backup/configured"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/features/backup/sitefiles"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
@@ -56,7 +56,7 @@ func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 	if err != nil {
 		return err
 	}
-	store, err := destination.Open(o.Config)
+	store, err := configured.Open(o.Config)
 	if err != nil {
 		return err
 	}

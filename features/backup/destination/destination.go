@@ -6,45 +6,38 @@
 package destination
 
 import (
-	"errors"
 	"fmt"
 	"path"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// Name returns the place of the configured destination, or sitebackup.OnSite. New credentials do not change it.
-func Name(c peer.Config) string {
-	switch s3, ssh, dir := c.BackupS3, c.BackupSSH, c.BackupDirectory; {
-	case s3.Set():
-		endpoint, _, _ := strings.Cut(s3.Endpoint, "?") // The query may contain a signature.
-		return "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", s3.Bucket, s3.Prefix)
-	case ssh.Set():
-		return fmt.Sprintf("sftp:%s@%s:%s", ssh.User, ssh.Address, ssh.Directory)
-	case dir.Path != "":
-		return dir.Path + " on " + dir.Peer
-	}
-	return sitebackup.OnSite
+// S3Name returns the place of a bucket's backups, without any credentials.
+func S3Name(c snapshotapi.S3Config) string {
+	endpoint, _, _ := strings.Cut(c.Endpoint, "?") // The query may contain a signature.
+	return "s3:" + strings.TrimRight(endpoint, "/") + path.Join("/", c.Bucket, c.Prefix)
 }
 
-// Open returns the configured destination, which connects on demand. It treats backupDirectory as a local directory.
-func Open(c peer.Config) (sitebackup.ObjectStore, error) {
-	switch s3, ssh := c.BackupS3, c.BackupSSH; {
-	case s3.Set():
-		const advice = "the bucket has no " + sitebackup.RootDir + " below that prefix: check backupS3.bucket and backupS3.prefix"
-		root := path.Join("/", s3.Prefix, sitebackup.RootDir)[1:] + "/"
-		return newStore(Name(c), &s3Backend{config: s3, setting: "backupS3", root: root}).withEmptyAdvice(advice), nil
-	case ssh.Set():
-		files := &fileBackend{root: path.Join(ssh.Directory, sitebackup.RootDir), connector: newSFTPPool(ssh, "backupSSH")}
-		files.noParentAdvice = "the directory does not exist on the server: create it, or correct backupSSH.directory"
-		return newStore(Name(c), files).withEmptyAdvice("check backupSSH.directory"), nil
-	case c.BackupDirectory.Path != "":
-		return Directory(c.BackupDirectory.Path), nil
-	}
-	return nil, errors.New("no backup destination is configured: set backupS3, backupSSH or backupDirectory in controld.yaml")
+// S3 returns the destination in a bucket, which connects on demand.
+func S3(c snapshotapi.S3Config) sitebackup.ObjectStore {
+	const advice = "the bucket has no " + sitebackup.RootDir + " below that prefix: check backupS3.bucket and backupS3.prefix"
+	root := path.Join("/", c.Prefix, sitebackup.RootDir)[1:] + "/"
+	return newStore(S3Name(c), &s3Backend{config: c, setting: "backupS3", root: root}).withEmptyAdvice(advice)
+}
+
+// SFTPName returns the place of an SFTP server's backups.
+func SFTPName(c snapshotapi.SSHConfig) string {
+	return fmt.Sprintf("sftp:%s@%s:%s", c.User, c.Address, c.Directory)
+}
+
+// SFTP returns the destination on an SFTP server, which connects on demand.
+func SFTP(c snapshotapi.SSHConfig) sitebackup.ObjectStore {
+	files := &fileBackend{root: path.Join(c.Directory, sitebackup.RootDir), connector: newSFTPPool(c, "backupSSH")}
+	files.noParentAdvice = "the directory does not exist on the server: create it, or correct backupSSH.directory"
+	return newStore(SFTPName(c), files).withEmptyAdvice("check backupSSH.directory")
 }
 
 // Directory returns the destination in a local directory. It never creates dir, and creates sitebackup.RootDir only to

@@ -21,23 +21,31 @@ type routeSet struct {
 }
 
 var (
-	peerRoutes = defineRoutes(hostapi.PeerAPI, sitebackup.DirectoryPath)
-	nodeRoutes = defineRoutes(hostapi.KubeletAPI, "/operations/backup/directory/")
+	peerPut           = hostapi.Define[objectRequest, hostapi.None](peerSpec("POST", "put"))
+	peerGet           = hostapi.Define[objectRequest, hostapi.Raw](peerSpec("GET", "get"))
+	peerStat          = hostapi.Define[objectRequest, sitebackup.Object](peerSpec("GET", "stat"))
+	peerList          = hostapi.Define[objectRequest, hostapi.Raw](peerSpec("GET", "list"))
+	peerDelete        = hostapi.Define[objectRequest, hostapi.None](peerSpec("POST", "delete"))
+	peerRemovePartial = hostapi.Define[objectRequest, hostapi.None](peerSpec("POST", "remove-partial"))
+	peerSpace         = hostapi.Define[hostapi.None, sitebackup.DiskSpace](peerSpec("GET", "space"))
+	peerRoutes        = routeSet{put: peerPut, get: peerGet, stat: peerStat, list: peerList, delete: peerDelete, removePartial: peerRemovePartial, space: peerSpace}
+
+	nodePut           = hostapi.Define[objectRequest, hostapi.None](nodeSpec("POST", "put"))
+	nodeGet           = hostapi.Define[objectRequest, hostapi.Raw](nodeSpec("GET", "get"))
+	nodeStat          = hostapi.Define[objectRequest, sitebackup.Object](nodeSpec("GET", "stat"))
+	nodeList          = hostapi.Define[objectRequest, hostapi.Raw](nodeSpec("GET", "list"))
+	nodeDelete        = hostapi.Define[objectRequest, hostapi.None](nodeSpec("POST", "delete"))
+	nodeRemovePartial = hostapi.Define[objectRequest, hostapi.None](nodeSpec("POST", "remove-partial"))
+	nodeSpace         = hostapi.Define[hostapi.None, sitebackup.DiskSpace](nodeSpec("GET", "space"))
+	nodeRoutes        = routeSet{put: nodePut, get: nodeGet, stat: nodeStat, list: nodeList, delete: nodeDelete, removePartial: nodeRemovePartial, space: nodeSpace}
 )
 
-func defineRoutes(listener hostapi.Listener, prefix string) routeSet {
-	spec := func(method, name string) hostapi.Spec {
-		return hostapi.Spec{Method: method, Path: prefix + name, Listener: listener, Caller: hostapi.Peers, Stream: true, Errors: routeErrors}
-	}
-	return routeSet{
-		put:           hostapi.Define[objectRequest, hostapi.None](spec("POST", "put")),
-		get:           hostapi.Define[objectRequest, hostapi.Raw](spec("GET", "get")),
-		stat:          hostapi.Define[objectRequest, sitebackup.Object](spec("GET", "stat")),
-		list:          hostapi.Define[objectRequest, hostapi.Raw](spec("GET", "list")),
-		delete:        hostapi.Define[objectRequest, hostapi.None](spec("POST", "delete")),
-		removePartial: hostapi.Define[objectRequest, hostapi.None](spec("POST", "remove-partial")),
-		space:         hostapi.Define[hostapi.None, sitebackup.DiskSpace](spec("GET", "space")),
-	}
+func peerSpec(method, name string) hostapi.Spec {
+	return hostapi.Spec{Method: method, Path: sitebackup.DirectoryPath + name, Listener: hostapi.PeerAPI, Caller: hostapi.Peers, Stream: true, Errors: routeErrors}
+}
+
+func nodeSpec(method, name string) hostapi.Spec {
+	return hostapi.Spec{Method: method, Path: "/operations/backup/directory/" + name, Listener: hostapi.KubeletAPI, Caller: hostapi.Peers, Stream: true, Errors: routeErrors}
 }
 
 // errorsByStatus avoids status 404, which means that a peer lacks the route.
@@ -73,48 +81,51 @@ type LocalFunc func(ctx context.Context, path string) (sitebackup.ObjectStore, e
 
 // Routes serves a peer's configured directory to Remote, and its copy of the on-site backups to RemoteHost.
 func Routes(configured LocalFunc, own HostStore) []hostapi.Handler {
-	return peerRoutes.handlers(configured, own)
-}
-
-// NodeRoutes serves a node's copy of the on-site backups to RemoteHost.
-func NodeRoutes(own HostStore) []hostapi.Handler {
-	return nodeRoutes.handlers(func(context.Context, string) (sitebackup.ObjectStore, error) { return nil, fs.ErrInvalid }, own)
-}
-
-func (routes routeSet) handlers(configured LocalFunc, own HostStore) []hostapi.Handler {
-	local := func(ctx context.Context, path string) (sitebackup.ObjectStore, error) {
+	var local LocalFunc = func(ctx context.Context, path string) (sitebackup.ObjectStore, error) {
 		if path == OnSitePath {
 			return own, nil
 		}
 		return configured(ctx, path)
 	}
 	return []hostapi.Handler{
-		hostapi.Handle(routes.space, hostapi.NoRequest(own.Space)),
-		streaming(routes.put, local, servePut),
-		streaming(routes.get, local, serveGet),
-		streaming(routes.list, local, serveList),
-		hostapi.Handle(routes.stat, func(ctx context.Context, q objectRequest) (sitebackup.Object, error) {
-			dir, err := local(ctx, q.Directory)
-			if err != nil {
-				return sitebackup.Object{}, err
-			}
-			return dir.Stat(ctx, q.Name)
-		}),
-		hostapi.Handle(routes.delete, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
-			dir, err := local(ctx, q.Directory)
-			if err != nil {
-				return err
-			}
-			return dir.Delete(ctx, q.Name)
-		})),
-		hostapi.Handle(routes.removePartial, hostapi.NoResponse(func(ctx context.Context, q objectRequest) error {
-			dir, err := local(ctx, q.Directory)
-			if err != nil {
-				return err
-			}
-			return dir.RemovePartial(ctx)
-		})),
+		streaming(peerPut, local, servePut), streaming(peerGet, local, serveGet), streaming(peerList, local, serveList),
+		hostapi.Handle(peerStat, local.stat), hostapi.Handle(peerDelete, hostapi.NoResponse(local.delete)),
+		hostapi.Handle(peerRemovePartial, hostapi.NoResponse(local.removePartial)), hostapi.Handle(peerSpace, hostapi.NoRequest(own.Space)),
 	}
+}
+
+// NodeRoutes serves a node's copy of the on-site backups to RemoteHost.
+func NodeRoutes(own HostStore) []hostapi.Handler {
+	var local LocalFunc = func(context.Context, string) (sitebackup.ObjectStore, error) { return own, nil }
+	return []hostapi.Handler{
+		streaming(nodePut, local, servePut), streaming(nodeGet, local, serveGet), streaming(nodeList, local, serveList),
+		hostapi.Handle(nodeStat, local.stat), hostapi.Handle(nodeDelete, hostapi.NoResponse(local.delete)),
+		hostapi.Handle(nodeRemovePartial, hostapi.NoResponse(local.removePartial)), hostapi.Handle(nodeSpace, hostapi.NoRequest(own.Space)),
+	}
+}
+
+func (local LocalFunc) stat(ctx context.Context, q objectRequest) (sitebackup.Object, error) {
+	dir, err := local(ctx, q.Directory)
+	if err != nil {
+		return sitebackup.Object{}, err
+	}
+	return dir.Stat(ctx, q.Name)
+}
+
+func (local LocalFunc) delete(ctx context.Context, q objectRequest) error {
+	dir, err := local(ctx, q.Directory)
+	if err != nil {
+		return err
+	}
+	return dir.Delete(ctx, q.Name)
+}
+
+func (local LocalFunc) removePartial(ctx context.Context, q objectRequest) error {
+	dir, err := local(ctx, q.Directory)
+	if err != nil {
+		return err
+	}
+	return dir.RemovePartial(ctx)
 }
 
 // streamFunc serves a request that has a raw body or response.

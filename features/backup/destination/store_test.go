@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
+	"github.com/tripod-cluster/tripod/features/backup/configured"
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/features/backup/destination/destinationtest"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -72,7 +73,7 @@ func list(t *testing.T, s sitebackup.ObjectStore, dir string) (string, error) {
 }
 
 func open(t *testing.T, c peer.Config) sitebackup.ObjectStore {
-	s, err := destination.Open(c)
+	s, err := configured.Open(c)
 	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	return s

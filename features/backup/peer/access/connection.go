@@ -10,6 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
+	"github.com/tripod-cluster/tripod/features/backup/configured"
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -58,7 +59,7 @@ func (m *Manager) current() *connection {
 }
 
 func (m *Manager) connect(config peer.Config) *connection {
-	c := &connection{name: destination.Name(config)}
+	c := &connection{name: configured.Name(config)}
 	var store sitebackup.ObjectStore
 	switch dir := config.BackupDirectory; {
 	case m.peer.Identity.Alone:
@@ -66,7 +67,7 @@ func (m *Manager) connect(config peer.Config) *connection {
 	case !config.HasBackupDestination():
 		return c
 	case dir.Peer == "":
-		store, c.unavailable = destination.Open(config)
+		store, c.unavailable = configured.Open(config)
 	case dir.Peer == m.peer.Identity.Name:
 		c.local = destination.Directory(dir.Path)
 		store = c.local

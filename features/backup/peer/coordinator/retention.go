@@ -11,7 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
-	"github.com/tripod-cluster/tripod/features/backup/destination"
+	"github.com/tripod-cluster/tripod/features/backup/configured"
 	"github.com/tripod-cluster/tripod/features/backup/peer/access"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -77,7 +77,7 @@ func (c *coordinator) applyRetention(ctx context.Context, s session, hasLeftover
 		return err
 	}
 	config := c.settings.current()
-	if destination.Name(config) != s.destination { // This policy is meant for the new one.
+	if configured.Name(config) != s.destination { // This policy is meant for the new one.
 		return errDestinationChanged
 	}
 	return c.removeSets(ctx, s, sets, newPolicy(config).expired(sets, in.volumes(), restores), hasLeftovers)
