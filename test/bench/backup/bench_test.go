@@ -190,7 +190,7 @@ func (v volume) measure(t *testing.T, backup func()) (duration, gap float64) {
 func clean(t *testing.T, h testbed.Host) {
 	h.Run(t, "systemctl stop 'bench-writer*'; rm -rf /var/backups/plain; kubectl delete pods,pvc -l bench=backup")
 	h.AwaitEqual(t, "kubectl get pv -o name", "")
-	h.Run(t, "rm -rf /mnt/{xfs,ext4}/pool/trash/*") // Only their space matters.
+	h.Run(t, "rm -rf /mnt/xfs/pool/trash/* /mnt/ext4/pool/trash/*") // Only their space matters.
 	// xfs frees the blocks of a deleted file in the background.
 	h.Await(t, `for fs in xfs ext4; do sync -f /mnt/$fs; fstrim /mnt/$fs; test "$(du -m /var/lib/containerd/bench-$fs.img | cut -f1)" -lt 1024; done`)
 }

@@ -174,7 +174,7 @@ func (c *Copies) repair(ctx context.Context, from, to *onsite.Copy, damaged bool
 	return repaired, err
 }
 
-// RepairPrimary mends the repositories in which a verification has found damage, and reports whether it has changed any.
+// RepairPrimary repairs the repositories in which a verification has found damage, and reports whether it has changed any.
 func (c *Copies) RepairPrimary(ctx context.Context) (changed bool, errs error) {
 	for _, other := range c.others() {
 		repaired, err := c.repair(ctx, other, c.primary, true)

@@ -34,7 +34,7 @@ func TestSpeed_SnapshotAgainstLiveFiles(t *testing.T) {
 				}
 				check(t, writeAt(fmt.Sprintf("%s/file-%d", v.dir, i), data, 0, true))
 			}
-			// Both sides have the same key, whose derivation restic calibrates anew for each repository.
+			// Both sides have the same key, whose derivation restic calibrates separately for each repository.
 			repository := t.TempDir()
 			t.Setenv("RESTIC_REPOSITORY", repository)
 			t.Setenv("RESTIC_PASSWORD", "benchmark")
