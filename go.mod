@@ -8,7 +8,7 @@ require (
 	github.com/ProtonMail/go-crypto v1.5.2
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/aymanbagabas/go-udiff v0.4.2
-	github.com/bougou/go-ipmi v0.9.3
+	github.com/bougou/go-ipmi v0.10.1
 	github.com/container-storage-interface/spec v1.14.0
 	github.com/containerd/containerd/api v1.12.0
 	github.com/coreos/go-iptables v0.8.0
@@ -25,7 +25,7 @@ require (
 	github.com/golang-jwt/jwt/v5 v5.5.0
 	github.com/google/cel-go v0.29.2
 	github.com/google/jsonschema-go v0.4.4
-	github.com/google/nftables v0.3.0
+	github.com/google/nftables v0.4.0
 	github.com/gorilla/websocket v1.5.4-0.20250319132907-e064f32e3674
 	github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus v1.1.1
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.35.0
