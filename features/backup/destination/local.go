@@ -1,6 +1,7 @@
 package destination
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -23,8 +24,8 @@ const (
 	maxLocalCalls = 256
 	// abandonDelay lets a working disk finish a cancelled operation, and remove its partial upload.
 	abandonDelay = time.Second
-	// copyBytes is the API server's HTTP/2 window of a request. Each read of a body costs a message to the sender.
-	copyBytes = 256 << 10
+	// writeBytes is the size of a write to a file. An upload arrives in TLS records, which are too small to write singly.
+	writeBytes = 512 << 10
 )
 
 // localFS is the host's file system, for one operation.
@@ -180,11 +181,19 @@ func (l localFS) create(name string, r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if _, err = io.CopyBuffer(pacedwriter.Writer(f, f.Sync), r, make([]byte, copyBytes)); err == nil {
-			err = f.Sync()
-		}
-		return errors.Join(err, f.Close())
+		return errors.Join(writeAndSync(f, r), f.Close())
 	})
+}
+
+func writeAndSync(f *os.File, r io.Reader) error {
+	buffer := bufio.NewWriterSize(pacedwriter.Writer(f, f.Sync), writeBytes)
+	if _, err := buffer.ReadFrom(r); err != nil {
+		return err
+	}
+	if err := buffer.Flush(); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 func (l localFS) syncDir(name string) error {

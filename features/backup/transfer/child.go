@@ -17,6 +17,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
+	"github.com/tripod-cluster/tripod/internal/bulkconn"
 )
 
 // progressInterval is also the time that the child needs to notice a cancellation, or the death of its parent.
@@ -53,9 +54,9 @@ func serveRequest() (result, error) {
 	defer work.Close()
 	socket := socketPath(work) // A dial can still be under way when the directory is closed.
 	parent := &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		DialContext: bulkconn.WithLargeWrites(func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", socket)
-		},
+		}),
 		DisableCompression: true, MaxIdleConnsPerHost: 16,
 	}
 	var progress atomic.Pointer[sitebackup.Progress]

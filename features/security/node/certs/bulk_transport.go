@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/client-go/util/connrotation"
 
+	"github.com/tripod-cluster/tripod/internal/bulkconn"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
@@ -19,11 +20,10 @@ const bulkProbeInterval = 5 * time.Second
 // HTTP/1.1, because HTTP/2 copies each frame and passes it between goroutines on both sides.
 func (m *Manager) BulkTransport(peer string) (http.RoundTripper, func(), error) {
 	transport, closeTransport := newBulkTransport(func(ctx context.Context) (net.Conn, error) {
-		dialer := tls.Dialer{Config: &tls.Config{
+		return bulkconn.DialTLS(ctx, peer, &tls.Config{
 			ServerName: peers.ServerName, MinVersion: tls.VersionTLS12, RootCAs: m.CAs.Roots(), DynamicRecordSizingDisabled: true,
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.Client.Certificate() },
-		}}
-		return dialer.DialContext(ctx, "tcp", peer)
+		})
 	})
 	return transport, closeTransport, nil
 }
@@ -48,5 +48,5 @@ func newBulkTransport(dialTLS func(context.Context) (net.Conn, error)) (http.Rou
 			}
 		}
 	}()
-	return &http.Transport{MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute, DialTLSContext: dialer.DialContext}, cancel
+	return &http.Transport{MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute, DialTLSContext: bulkconn.WithLargeWrites(dialer.DialContext)}, cancel
 }
