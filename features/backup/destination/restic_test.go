@@ -59,7 +59,7 @@ func testRestic(t *testing.T, s sitebackup.ObjectStore, disk string, env ...stri
 	testContract(t, s)
 	program, g := restictest.Program(t), gateway.New(s, 0)
 	with := func(a sitebackup.Access) restic.Repository {
-		return restic.Repository{Program: program, Handler: g.Handler("pvc-1", a), Password: "secret", TempDir: t.TempDir()}
+		return restic.Repository{Program: program, Handler: g.Handler("pvc-1", a), Password: "a-password-of-sufficient-length", TempDir: t.TempDir()}
 	}
 	source, data := t.TempDir(), random(18<<20)
 	must(t, os.WriteFile(source+"/file", data, 0o600))
@@ -89,7 +89,7 @@ func testRestic(t *testing.T, s sitebackup.ObjectStore, disk string, env ...stri
 	must(t, err)
 	must(t, with(sitebackup.ReadOnly).Check(t.Context()))
 	dump := exec.CommandContext(t.Context(), program, "--no-cache", "dump", saved.Snapshot, "/file")
-	dump.Env, dump.Stderr = append(env, "RESTIC_PASSWORD=secret"), t.Output()
+	dump.Env, dump.Stderr = append(env, "RESTIC_PASSWORD=a-password-of-sufficient-length"), t.Output()
 	if got, err := dump.Output(); err != nil || !bytes.Equal(got, data) {
 		t.Errorf("restic alone: got %d bytes, %v, want the file", len(got), err)
 	}

@@ -92,7 +92,7 @@ func backupOf(claims ...string) sitebackup.Job {
 	for _, name := range claims {
 		job.Volumes = append(job.Volumes, sitebackup.BackupVolume{
 			Claim: sitebackup.Claim{Namespace: "shop", Name: name}, CaptureVolume: sitebackup.CaptureVolume{Handle: name},
-			Repository: "pvc-" + name + "-1", Password: "password",
+			Repository: "pvc-" + name + "-1", Password: testPassword,
 		})
 	}
 	return sitebackup.Job{Backup: job}
@@ -133,7 +133,7 @@ func TestJobs_BackUpAndRestoreThroughTheGateway(t *testing.T) {
 	restoreTo := func(view sitebackup.View, data sitebackup.Data, block bool) sitebackup.JobEvent {
 		defer n.grant(t, data.Repository, sitebackup.ReadOnly)()
 		n.views["new"] = view
-		return n.run(t.Context(), sitebackup.Job{Restore: &sitebackup.RestoreJob{Handle: "new", Block: block, Data: data, Password: "password"}})
+		return n.run(t.Context(), sitebackup.Job{Restore: &sitebackup.RestoreJob{Handle: "new", Block: block, Data: data, Password: testPassword}})
 	}
 	raw, device, dir := last.Results[1].Data, blockView(t, make([]byte, len(image)+1)), sitebackup.View{Path: t.TempDir()}
 	wantText(t, restoreTo(device, raw, true).Error, "")
@@ -272,3 +272,5 @@ func (n *testNode) grant(t *testing.T, repository string, a sitebackup.Access) (
 	}
 	return revoke
 }
+
+const testPassword = "a-password-of-sufficient-length"

@@ -31,7 +31,7 @@ func (n *testNode) saveImage(t *testing.T, view sitebackup.View) sitebackup.Data
 }
 
 func restoreOf(data sitebackup.Data) sitebackup.Job {
-	return sitebackup.Job{Restore: &sitebackup.RestoreJob{Handle: "raw", Block: true, Data: data, Password: "password"}}
+	return sitebackup.Job{Restore: &sitebackup.RestoreJob{Handle: "raw", Block: true, Data: data, Password: testPassword}}
 }
 
 // A FIFO stands for a volume on a failed Ceph cluster, because opening it blocks.

@@ -42,11 +42,6 @@ type Repository struct {
 	Progress func(sitebackup.Progress)
 }
 
-// Init creates the repository. It fails if the repository exists.
-func (r Repository) Init(ctx context.Context) error {
-	return r.run(ctx, command{args: []string{"init", "--repository-version=2"}})
-}
-
 // SetSecondPassword adds a password, and then removes all keys except for the new one and that of r.Password.
 func (r Repository) SetSecondPassword(ctx context.Context, password sitebackup.Secret) error {
 	keys, err := query[[]struct {

@@ -31,7 +31,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
-const repositoryName = "site-1"
+const repositoryName, firstPassword = "site-1", "the first password of the repository"
 
 // fixture is an initialized repository behind a real gateway.
 type fixture struct {
@@ -43,7 +43,7 @@ type fixture struct {
 func newFixture(t *testing.T) fixture {
 	f := fixture{store: destinationtest.Directory(t), progress: new(sitebackup.Progress)}
 	f.Repository = restic.Repository{
-		Program: restictest.Program(t), Password: "first", Progress: func(p sitebackup.Progress) { *f.progress = p },
+		Program: restictest.Program(t), Password: firstPassword, Progress: func(p sitebackup.Progress) { *f.progress = p },
 		TempDir: filepath.Join(t.TempDir(), strings.Repeat("too long for a socket:", 6)),
 	}
 	f = f.with(sitebackup.ReadWrite)
@@ -291,14 +291,16 @@ func TestRun_CancelStopsStalledRequest(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	stall := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { cancel(); <-r.Context().Done() })
-	r := restic.Repository{Program: restictest.Program(t), Handler: stall, Password: "first", TempDir: t.TempDir()}
+	r := restic.Repository{Program: restictest.Program(t), Handler: stall, Password: firstPassword, TempDir: t.TempDir()}
 	wantError(t, r.Init(ctx), context.Canceled)
+	ctx, cancel = context.WithCancel(t.Context())
+	wantError(t, r.Prune(ctx), context.Canceled)
 }
 
 func TestRun_ChildHidesPasswordAndDiesWithParent(t *testing.T) {
 	const variable, password = "TRIPOD_TEST_RESTIC_DIR", "the-password"
 	if dir := os.Getenv(variable); dir != "" {
-		t.Fatal(restic.Repository{Program: dir + "/program", Password: password, TempDir: dir}.Init(t.Context()))
+		t.Fatal(restic.Repository{Program: dir + "/program", Password: password, TempDir: dir}.Prune(t.Context()))
 	}
 	dir := t.TempDir()
 	read := func(path string) string { text, _ := os.ReadFile(path); return strings.TrimSpace(string(text)) }

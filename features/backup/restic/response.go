@@ -52,7 +52,11 @@ func (r *bufferedResponse) WriteHeader(status int) { r.status = status }
 
 // request calls a repository's handler without restic. The status is 0 if there was no complete response.
 func request(ctx context.Context, handler http.Handler, method, path string) (status int, body []byte) {
-	r, err := http.NewRequestWithContext(ctx, method, path, http.NoBody)
+	return requestWithBody(ctx, handler, method, path, nil)
+}
+
+func requestWithBody(ctx context.Context, handler http.Handler, method, path string, content []byte) (status int, body []byte) {
+	r, err := http.NewRequestWithContext(ctx, method, path, bytes.NewReader(content))
 	if err != nil {
 		return 0, nil
 	}
