@@ -69,8 +69,9 @@ const plainScript = `export RESTIC_REPOSITORY=/var/backups/plain/repository REST
 
 var daemons = []string{"controld", "noded"}
 
-func TestBench(t *testing.T) {
-	bed := testbed.New(t, testbed.Spec{Name: "bench-backup", Peers: 1, Images: []string{"web"}})
+// newSite returns a host that backs up to its own disk, and has made its first set.
+func newSite(t *testing.T, images ...string) *testbed.Testbed {
+	bed := testbed.New(t, testbed.Spec{Name: "bench-backup", Peers: 1, Images: images})
 	h := bed.Host(1)
 	if !bed.Reused {
 		h.WriteFile(t, "/root/writer", writerScript)
@@ -80,6 +81,12 @@ func TestBench(t *testing.T) {
 	h.Await(t, "controld backup init --recovery-key /root/recovery.key")
 	clean(t, h)
 	h.Run(t, "controld backup create") // Only the first set uploads the supply.
+	return bed
+}
+
+func TestBench(t *testing.T) {
+	bed := newSite(t, "web")
+	h := bed.Host(1)
 	start := time.Now()
 	h.Run(t, "controld backup create")
 	figures := []figure.Figure{figure.Alone("Set without volumes", "s", time.Since(start).Seconds())}
@@ -98,10 +105,14 @@ func TestBench(t *testing.T) {
 		figures = append(figures, timeManyVolumes(t, bed)...)
 		clean(t, h)
 	})
+	publish(t, "backup", figures)
+}
+
+func publish(t *testing.T, name string, figures []figure.Figure) {
 	figures = append(figures, figure.Load())
-	testbed.Must(t, figure.Publish(os.Getenv("TRIPOD_BENCH"), "backup", figures))
+	testbed.Must(t, figure.Publish(os.Getenv("TRIPOD_BENCH"), name, figures))
 	var table strings.Builder
-	testbed.Must(t, figure.Table(&table, "backup", figures))
+	testbed.Must(t, figure.Table(&table, name, figures))
 	for line := range strings.Lines(table.String()) {
 		fmt.Print("figure: ", line)
 	}
@@ -120,7 +131,7 @@ func createVolume(t *testing.T, bed *testbed.Testbed, pool string, mib int64) vo
 	h.Run(t, "kubectl wait --for=condition=Ready --timeout=4m pod/data || { kubectl describe pod,pvc; noded status; exit 1; }")
 	dir := h.Run(t, `findmnt -rno TARGET | grep -m1 "$(kubectl get pod data -o jsonpath='{.metadata.uid}')/.*$(kubectl get pvc data -o jsonpath='{.spec.volumeName}')"`)
 	v := volume{h, pool, testbed.Quote(dir), mib << 20}
-	_, err := h.Exec(t.Context(), io.LimitReader(halfRandomPages{rand.NewChaCha8([32]byte{})}, v.bytes), "cd "+v.dir+"; split -b 10M - file-; sync -f .")
+	_, err := h.Exec(t.Context(), volumeData(v.bytes), "cd "+v.dir+"; split -b 10M - file-; sync -f .")
 	testbed.Must(t, err)
 	return v
 }
@@ -132,10 +143,7 @@ func compare(t *testing.T, v volume) []figure.Figure {
 	usage := watchDaemons(t, h)
 	var set sitebackup.SetInfo
 	ourTime, ourGap := v.measure(t, func() { set = createSet(t, h) })
-	method := map[string]sitebackup.Method{"xfs": sitebackup.MethodSnapshot, "ext4": sitebackup.MethodCopy}[v.pool]
-	if len(set.Volumes) != 1 || set.Volumes[0].Method != method || set.Volumes[0].Data.Bytes < v.bytes || set.Volumes[0].Data.AddedBytes < v.bytes/2 {
-		t.Fatalf("got %+v, want one %s of %d bytes that adds at least half as many", set, method, v.bytes)
-	}
+	wantSaved(t, set, map[string]sitebackup.Method{"xfs": sitebackup.MethodSnapshot, "ext4": sitebackup.MethodCopy}[v.pool], v.bytes)
 	figures := []figure.Figure{
 		figure.Less("first backup", "s", ourTime, plainTime),
 		figure.Alone("freeze", "s", set.Volumes[0].PauseSeconds),
@@ -144,6 +152,13 @@ func compare(t *testing.T, v volume) []figure.Figure {
 	figures = append(figures, usage()...)
 	h.Run(t, "controld backup delete --yes "+set.ID)
 	return figures
+}
+
+func wantSaved(t *testing.T, set sitebackup.SetInfo, method sitebackup.Method, bytes int64) {
+	t.Helper()
+	if len(set.Volumes) != 1 || set.Volumes[0].Method != method || set.Volumes[0].Data.Bytes < bytes || set.Volumes[0].Data.AddedBytes < bytes/2 {
+		t.Fatalf("got %+v, want one %s of %d bytes that adds at least half as many", set, method, bytes)
+	}
 }
 
 func createSet(t *testing.T, h testbed.Host) sitebackup.SetInfo {
@@ -202,6 +217,10 @@ func number(t *testing.T, h testbed.Host, script string) float64 {
 	value, err := strconv.ParseFloat(h.Run(t, script), 64)
 	testbed.Must(t, err)
 	return value
+}
+
+func volumeData(bytes int64) io.Reader {
+	return io.LimitReader(halfRandomPages{rand.NewChaCha8([32]byte{})}, bytes)
 }
 
 // halfRandomPages yields endless data that compresses to half its size, and that restic cannot deduplicate.
