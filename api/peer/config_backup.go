@@ -54,7 +54,7 @@ func (c *Config) validateBackups() error {
 		return fmt.Errorf("backupKeepWeekly: %d is out of range (0 to 1000)", c.BackupKeepWeekly)
 	case c.BackupKeepMonthly < 0 || c.BackupKeepMonthly > 1000:
 		return fmt.Errorf("backupKeepMonthly: %d is out of range (0 to 1000)", c.BackupKeepMonthly)
-	case !c.HasBackupDestination(): // A Config that a program built without the remaining fields stays valid.
+	case !c.HasBackupDestination() && c.BackupKeep == 0 && freeze == 0: // A Config that a program built without them stays valid.
 	case c.BackupKeep < 1 || c.BackupKeep > 1000:
 		return fmt.Errorf("backupKeep: %d is out of range (1 to 1000)", c.BackupKeep)
 	case freeze < time.Second || freeze > 10*time.Minute:

@@ -20,11 +20,11 @@ func TestLoadConfig_BackupKeys(t *testing.T) {
 		"backupVerifyInterval": "backupVerifyInterval: 745h",
 		"backupMiBPerSecond":   "backupMiBPerSecond: -1",
 		"backupTime":           "backupTime: '25:00'",
-		"backupKeep":           directory + "backupKeep: 0",
+		"backupKeep":           "backupKeep: 0",
 		"backupKeepDaily":      "backupKeepDaily: -1",
 		"backupKeepWeekly":     "backupKeepWeekly: 1001",
 		"backupKeepMonthly":    "backupKeepMonthly: -1",
-		"backupFreezeTimeout":  directory + "backupFreezeTimeout: 0s",
+		"backupFreezeTimeout":  "backupFreezeTimeout: 0s",
 	} {
 		if _, err := load(t, text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
