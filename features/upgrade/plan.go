@@ -418,8 +418,14 @@ func (p Plan) rollbackPlan() Plan {
 	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts[:touched]), func(h Host) bool { return len(h.Before) == 0 })
 	slices.Reverse(p.Hosts)
 	p.ID, p.Back, p.Then, p.Stopped, p.Notes = p.ID+"-back", true, "", nil, nil
+	if slices.ContainsFunc(p.Hosts, func(h Host) bool { return readsOnlyOwnFile(h.Before["noded"]) }) {
+		p.Notes = []string{mappedVolumesNote}
+	}
 	return p.advanceToHost(0)
 }
+
+const mappedVolumesNote = "0.2.0 cannot back up, expand or share a local volume that was mounted through the device mapper after the upgrade: " +
+	"when the rollback has ended, drain each node on which `dmsetup ls` lists such a volume"
 
 var errNoUpgrade = errors.New("no upgrade is under way")
 

@@ -253,3 +253,12 @@ func TestPlan_SizeLimitWithThousandsOfHosts(t *testing.T) {
 		}
 	}
 }
+
+func TestRollbackPlan_NotesMappedVolumesOnlyFor020(t *testing.T) {
+	for version, want := range map[string]bool{lastReleaseWithoutSiteSettings: true, "0.3.0": false} {
+		p := Plan{Stage: Install, Hosts: []Host{{Name: "a", Before: map[string]string{"noded": version}}}}.rollbackPlan()
+		if got := slices.Contains(p.Notes, mappedVolumesNote); got != want {
+			t.Errorf("%s: got the notes %q, want the one about volumes: %v", version, p.Notes, want)
+		}
+	}
+}
