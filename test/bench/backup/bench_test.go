@@ -67,6 +67,9 @@ const writerScript = `exec 3<> <(:); while echo $EPOCHREALTIME >>"$1"; do read -
 const plainScript = `export RESTIC_REPOSITORY=/var/backups/plain/repository RESTIC_CACHE_DIR=/var/backups/plain/cache RESTIC_PASSWORD=benchmark
 ` + restic.Path + ` init -q; ` + restic.Path + ` backup -q .`
 
+// dropFromCache is an action of find.
+const dropFromCache = `-exec dd if={} iflag=nocache count=0 status=none \;`
+
 var daemons = []string{"controld", "noded"}
 
 // newSite returns a host that backs up to its own disk, and has made its first set.
@@ -191,7 +194,7 @@ func watchDaemons(t *testing.T, h testbed.Host) func() []figure.Figure {
 // measure returns the duration of backup and the longest gap between writes to the volume, in seconds.
 func (v volume) measure(t *testing.T, backup func()) (duration, gap float64) {
 	h, log := v.host, v.dir+"/writes"
-	h.Run(t, `for f in `+v.dir+`/file-* /mnt/`+v.pool+`/pool; do find "$f" -type f -exec dd if={} iflag=nocache count=0 status=none \;; done`)
+	h.Run(t, `for f in `+v.dir+`/file-* /mnt/`+v.pool+`/pool; do find "$f" -type f `+dropFromCache+`; done`)
 	h.Run(t, "rm -f "+log+"; systemd-run -q --collect --unit bench-writer bash /root/writer "+log)
 	h.Await(t, "test -s "+log)
 	start := time.Now()

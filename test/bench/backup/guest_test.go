@@ -58,7 +58,7 @@ func TestGuest(t *testing.T) {
 	bed.Local(t, `test/harness/guest/host in sh -euc "$1" <"$2"`, "cd "+dir+"; split -b 10M - file-", data.Name())
 
 	measure := func(backup func()) float64 {
-		inGuest("sync; echo 3 >/proc/sys/vm/drop_caches")
+		inGuest("sync; find " + dir + " /var/lib/noded/disks -type f " + dropFromCache)
 		start := time.Now()
 		backup()
 		return time.Since(start).Seconds()
