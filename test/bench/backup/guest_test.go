@@ -8,8 +8,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
-	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/test/bench/figure"
@@ -41,7 +41,8 @@ func TestGuest(t *testing.T) {
 		_, err := bed.TryLocal(context.Background(), "test/harness/guest/host down")
 		testbed.Must(t, err)
 	})
-	bed.Local(t, "test/harness/guest/host up")
+	// Emulating some instructions, such as those of AES-GCM, takes a hundred times as long as others.
+	bed.Local(t, "GUEST_VIRTUAL_TIME=1 test/harness/guest/host up")
 	inGuest := func(script string) string { return bed.Local(t, `test/harness/guest/host in sh -euc "$1"`, script) }
 	bed.Apply(t, "default", fmt.Sprintf(guestManifest, bed.Fleet.Prefix+"vm"))
 	h.Run(t, "kubectl wait --for=condition=Ready --timeout=4m pod/guest")
@@ -57,11 +58,16 @@ func TestGuest(t *testing.T) {
 	testbed.Must(t, err)
 	bed.Local(t, `test/harness/guest/host in sh -euc "$1" <"$2"`, "cd "+dir+"; split -b 10M - file-", data.Name())
 
+	uptime := func() float64 {
+		seconds, err := strconv.ParseFloat(inGuest("cut -d' ' -f1 /proc/uptime"), 64)
+		testbed.Must(t, err)
+		return seconds
+	}
 	measure := func(backup func()) float64 {
 		inGuest("sync; find " + dir + " /var/lib/noded/disks -type f " + dropFromCache)
-		start := time.Now()
+		start := uptime()
 		backup()
-		return time.Since(start).Seconds()
+		return uptime() - start
 	}
 	plainTime := measure(func() { inGuest("cd " + dir + "; " + plainScript) })
 	inGuest("rm -r /var/backups/plain")
