@@ -105,7 +105,8 @@ func TestNewPlan_ShowsOrPreventsSideEffects(t *testing.T) {
 		"sufficient history": {list{cron("successfulJobsHistoryLimit: 1")}, list{cron("successfulJobsHistoryLimit: 3"), finishedJob}, "revert cron", ""},
 		"queued Job":         {list{source("batch/v1 Job", "j, labels: {kueue.x-k8s.io/queue-name: q}", "spec: {}")}, nil, "skip j", "resume it"},
 
-		"Pod Security":               {nil, list{source("v1 Namespace", "shop, labels: {pod-security.kubernetes.io/enforce: restricted}", "")}, "revert shop", "from restricted"},
+		"Pod Security":               {nil, list{source("v1 Namespace", "shop, labels: {pod-security.kubernetes.io/enforce: restricted}", "")}, "keep shop", "keeps the stricter"},
+		"weaker Pod Security":        {nil, list{source("v1 Namespace", "shop, labels: {pod-security.kubernetes.io/enforce: privileged}", "")}, "revert shop", "from privileged"},
 		"revoked binding":            {list{binding("ServiceAccount")}, nil, "skip admins", "ServiceAccount eve"},
 		"user in a new namespace":    {list{binding("User")}, list{newNamespace}, "create admins", "User eve"},
 		"account in a new namespace": {list{binding("ServiceAccount")}, list{newNamespace}, "create admins", ""},
