@@ -20,6 +20,12 @@ var (
 		NextStep: "Correct what `controld config --check` reports on that peer, and run `systemctl reload controld`.",
 		Page:     "reference/api.md",
 	})
+	DirectoryUnavailable = define(Definition{
+		Code: "directory-unavailable", Severity: SeverityWarning,
+		Title:    "A peer cannot use the LDAP directory, so nobody can log in there",
+		NextStep: "Run `controld login` on that peer, and correct the directory or the setting `ldap`. Existing logins and kubeconfigs still work.",
+		Page:     "security/login.md",
+	})
 	SiteSettingsDiffer = define(Definition{
 		Code: "site-settings-differ", Severity: SeverityWarning,
 		Title:    "The peers have different values for a setting of the site",
@@ -191,6 +197,12 @@ var (
 		Code: "security-rollout-blocked", Severity: SeverityWarning,
 		Title:    "A host cannot apply the security settings",
 		NextStep: "Read `journalctl -u controld -u noded` on that host, and fix the cause.",
+		Page:     "security/hardening.md",
+	})
+	SecurityOutdated = define(Definition{
+		Code: "security-outdated", Severity: SeverityWarning,
+		Title:    "The cluster still has the security defaults of an earlier release",
+		NextStep: "Resolve what `controld status` names. The cluster then applies the current defaults.",
 		Page:     "security/hardening.md",
 	})
 	SupplyIncomplete = define(Definition{

@@ -25,13 +25,15 @@ type SiteConfig struct {
 	AuthenticationConfig string `json:"authenticationConfig,omitempty" file:"authentication"`
 	// AuthenticationWebhook is the path of a kubeconfig for a server that answers TokenReviews.
 	AuthenticationWebhook string `json:"authenticationWebhook,omitempty" file:"kubeconfig"`
+	// LDAP is the LDAP server or Active Directory against which `kubectl tripod login` checks passwords.
+	LDAP LDAPConfig `json:"ldap,omitzero" apply:"live"`
 	// AuthorizationConfig is the path of an AuthorizationConfiguration, which must include Node and RBAC.
 	AuthorizationConfig string `json:"authorizationConfig,omitempty" file:"authorization"`
 	// EnableAdmissionPlugins has the admission plugins to enable in addition to the default ones.
 	EnableAdmissionPlugins []string `json:"enableAdmissionPlugins,omitempty"`
 	// DisableAdmissionPlugins has the default admission plugins to disable. NodeRestriction is always enabled.
 	DisableAdmissionPlugins []string `json:"disableAdmissionPlugins,omitempty"`
-	// AdmissionConfig is the path of an AdmissionConfiguration. The CIS profile adds Pod Security defaults to it.
+	// AdmissionConfig is the path of an AdmissionConfiguration. Unless it sets a default Pod Security level, the profile adds its own.
 	AdmissionConfig string `json:"admissionConfig,omitempty" file:"admission"`
 	// MaxRequestsInFlight is a limit on a peer's concurrent requests, from 1 to 100000. API Priority and Fairness divides
 	// the sum of this key and `maxMutatingRequestsInFlight`.

@@ -36,7 +36,7 @@ func (f *clusterFlags) register(c *cobra.Command) {
 	fl.BoolVar(&o.DualStack, "dual-stack", false, "enable both IPv4 and IPv6 (default: only the IP family of this host's address)")
 	fl.StringVar(&o.Cluster.NodePortRange, "node-ports", peer.DefaultCluster().NodePortRange, "port range for NodePort Services")
 	fl.StringSliceVar(&o.LoadBalancerAddresses, "load-balancer-addresses", nil, "unused addresses for LoadBalancer Services: ranges (FIRST-LAST), CIDRs or single addresses, separated by commas")
-	fl.StringVar(&o.Security.Profile, "profile", "", "security profile: standard, or cis, which adds Pod Security, seccomp, PID limits and a wider audit policy (default: standard)")
+	fl.StringVar(&o.Security.Profile, "profile", "", "security profile: standard, or cis, which adds seccomp, PID limits and a wider audit policy (default: standard)")
 	fl.StringVar(&o.Security.TLSMinVersion, "tls-min-version", "", "minimum TLS version on all ports: 1.2 or 1.3 (default: 1.2)")
 	fl.StringVar(&o.Security.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none (default: none)")
 	fl.StringSliceVar(&o.PKI.APINames, "api-name", nil, "extra DNS names or IP addresses for the API certificate, separated by commas (repeatable)")
@@ -78,7 +78,7 @@ func initCommand(global *flags) *cobra.Command {
 		Short: "Create a new cluster on this host",
 		Long: `Run the preflight checks, create the CAs of a new cluster, start controld as its
 first peer, and write an admin kubeconfig. Then print the recovery key and the
-join commands for other hosts. With --token-file and --recovery-key-file, no
+command that joins nodes. With --token-file and --recovery-key-file, no
 secret is printed. On a host without a time source, also install chrony.
 
 With --from, validate a site file, create the cluster as it describes, and apply
@@ -196,7 +196,7 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 		if err := printRecoveryKey(w, result); err != nil || len(tokens) > 0 {
 			return err
 		}
-		return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, f.tokenTTL)
+		return printJoinCommand(ctx, c, membershipapi.TokenRequest{Role: pki.RoleNode, TTL: f.tokenTTL})
 	})
 	if err == nil && errors.Is(siteErr, sections.ErrUnverified) {
 		return cli.Exit(cli.ExitDegraded, siteErr)

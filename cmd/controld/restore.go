@@ -35,21 +35,20 @@ type clusterRestoreResult struct {
 	Alone  bool   `json:"alone,omitempty"`
 	// Incomplete reports that the cluster runs, but that a protective step of the restore has failed.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// Tokens are created after a restore with the recovery key, whose other hosts may be new too.
+	// Tokens has a node token after a restore with the recovery key, whose other hosts may be new too.
 	Tokens map[pki.Role]membershipapi.TokenResponse `json:"tokens,omitempty"`
 }
 
 // printClusterRestore ends the output of a restore after which the cluster runs.
 func printClusterRestore(ctx context.Context, c *cobra.Command, result clusterRestoreResult, withTokens bool) (err error) {
-	roles := []pki.Role{pki.RolePeer, pki.RoleNode}
 	switch {
 	case withTokens && cli.JSON(c):
-		result.Tokens, err = createJoinTokens(ctx, roles, membershipapi.TokenRequest{})
+		result.Tokens, err = createJoinTokens(ctx, []pki.Role{pki.RoleNode}, membershipapi.TokenRequest{})
 	case withTokens:
-		err = printJoinLines(ctx, c, roles, 0)
+		err = printJoinCommand(ctx, c, membershipapi.TokenRequest{Role: pki.RoleNode})
 	}
 	if err != nil {
-		return fmt.Errorf("the cluster is restored, but its join tokens could not be created: %w: run `controld token`", err)
+		return fmt.Errorf("the cluster is restored, but its join token could not be created: %w: run `controld token`", err)
 	}
 	if err := cli.Print(c, result, nil); err != nil {
 		return err
@@ -87,7 +86,7 @@ func finishSnapshotRestore(c *cobra.Command, snapshot string, o enroll.RestoreOp
 }
 
 func restoreCommand(f *flags) *cobra.Command {
-	var skip, alone, discardSecrets, rollBackSecurity bool
+	var skip, alone, discardSecrets, rollBackSecurity, allowUnauthenticated bool
 	var keyFile, name string
 	var place enroll.Place
 	var rev *enroll.Revision
@@ -98,7 +97,7 @@ func restoreCommand(f *flags) *cobra.Command {
 		Long: "Replace the cluster with a new one that has the snapshot's data and the current\n" +
 			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
 			"other peers set their data aside and rejoin automatically, so run the command on\n" +
-			"one peer only. The snapshot is verified and decrypted before anything is changed.\n" +
+			"one peer only. The snapshot is decrypted and authenticated before any change.\n" +
 			"Keys, revoked access, stricter security settings and finished Jobs are not rolled\n" +
 			"back. The exit code is 2 if the cluster runs, but some of its state could not be\n" +
 			"checked or kept.\n\n" +
@@ -127,6 +126,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			}
 			if isPartial {
 				partial.source.keyFile, partial.source.skipHashCheck, partial.source.discardSecrets = keyFile, skip, discardSecrets
+				partial.source.allowUnauthenticated = allowUnauthenticated
 				return partial.run(c, f, args[0])
 			}
 			cfg, err := f.load()
@@ -149,7 +149,8 @@ func restoreCommand(f *flags) *cobra.Command {
 			defer done()
 			o := enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name,
-				Alone: alone, DiscardUnreadableSecrets: discardSecrets, RollBackSecurity: rollBackSecurity,
+				Unwrap: snapshotKeys(c, cfg, key, allowUnauthenticated).Unwrap,
+				Alone:  alone, DiscardUnreadableSecrets: discardSecrets, RollBackSecurity: rollBackSecurity,
 				Amend: amend.State, ReadLiveState: supportbundle.ReadRaftCopy, CheckSettings: daemon.CheckFeatureGates,
 			}
 			restored, err := confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
@@ -165,6 +166,7 @@ func restoreCommand(f *flags) *cobra.Command {
 	})
 	rev = revisionFlags(c)
 	partial.addFlags(c)
+	addAllowUnauthenticatedFlag(c, &allowUnauthenticated)
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	c.Flags().BoolVar(&discardSecrets, "discard-unreadable-secrets", false, "restore without the Secrets whose encryption key is lost")
 	c.Flags().BoolVar(&rollBackSecurity, "roll-back-security", false, "also undo the hardening, and the removal of access, that happened after the snapshot")

@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 )
 
@@ -169,6 +170,9 @@ func (r *reconciler) runPreparePhase(ctx context.Context, op *operation) error {
 	if err := r.checkDataIsKept(ctx, op, objects); err != nil {
 		return err
 	}
+	if err := r.checkNoSharedSecrets(op, all); err != nil {
+		return err
+	}
 	needed := slices.Clone(r.chart.CRDs)
 	for _, o := range objects {
 		if isNamespace(refOf(o)) && len(needed)+len(preHooks) > 0 {
@@ -177,7 +181,11 @@ func (r *reconciler) runPreparePhase(ctx context.Context, op *operation) error {
 	}
 	var pending error
 	for _, o := range needed {
-		live, err := r.createIfAbsent(ctx, r.record, o)
+		write := r.createIfAbsent
+		if isNamespace(refOf(o)) && podsecurity.IsExempt(o) { // The hooks may need an exemption that the last version lacked.
+			write = r.apply
+		}
+		live, err := write(ctx, r.record, o)
 		if err != nil {
 			return fmt.Errorf("%s: %w", refOf(o), err)
 		}

@@ -10,30 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-const enforceLabel = "pod-security.kubernetes.io/enforce"
-
-// levelsByStrictness has "" for the cluster's default, which is privileged or baseline.
-var levelsByStrictness = []string{"privileged", "", "baseline", "restricted"}
-
-func checkPodSecurityLevel(p *planner, s *Step) {
-	level := func(namespace *object) string {
-		labels := namespace.GetLabels()
-		return cmp.Or(labels[enforceLabel], "default") + ":" + cmp.Or(labels[enforceLabel+"-version"], "latest")
-	}
-	strictness := func(namespace *object) int {
-		return slices.Index(levelsByStrictness, namespace.GetLabels()[enforceLabel])
-	}
-	switch {
-	case s.Action != Revert, level(s.saved) == level(s.live):
-	case strictness(s.saved) < strictness(s.live) && p.withholdsAccess():
-		s.warn("it keeps the stricter Pod Security level %s: to return to %s, run the restore again with --include %s", level(s.live), level(s.saved), s.Ref)
-		s.keepField("metadata", "labels", enforceLabel)
-		s.keepField("metadata", "labels", enforceLabel+"-version")
-	default:
-		s.warn("its enforced Pod Security level changes from %s to %s: set the label %s again if the newer level should stay", level(s.live), level(s.saved), enforceLabel)
-	}
-}
-
 func checkServiceAccount(p *planner, s *Step) {
 	if s.Action == Create && p.namespaceSurvived() {
 		s.warn("its old tokens stay invalid, but the roles that are bound to its name apply again: delete it if it was revoked")

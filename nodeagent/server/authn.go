@@ -30,6 +30,10 @@ type user struct {
 	UID    string
 	Groups []string
 	Extra  map[string][]string
+	// certificateID, which kubelet sends too, tells the API server that a revocation of the name applies.
+	certificateID string
+	// recheck is the result of recheckInterval for a client certificate, and otherwise 0.
+	recheck time.Duration
 }
 
 type authenticator struct {
@@ -87,7 +91,12 @@ func (a *authenticator) certificate(chain []*x509.Certificate) (*user, error) {
 	if chain[0].Subject.CommonName == "" {
 		return nil, errors.New("client certificate has no common name")
 	}
-	return &user{Name: chain[0].Subject.CommonName, Groups: append(append([]string{}, chain[0].Subject.Organization...), "system:authenticated")}, nil
+	subject := chain[0].Subject
+	return &user{
+		Name: subject.CommonName, Groups: append(append([]string{}, subject.Organization...), "system:authenticated"),
+		certificateID: fmt.Sprintf("X509SHA256=%x", sha256.Sum256(chain[0].Raw)),
+		recheck:       recheckInterval(subject.CommonName, subject.Organization),
+	}, nil
 }
 
 func (a *authenticator) token(ctx context.Context, t, remoteAddr string) (*user, error) {

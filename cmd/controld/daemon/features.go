@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/splitbrain"
 	applicationspeer "github.com/tripod-cluster/tripod/features/applications/peer"
+	auditpeer "github.com/tripod-cluster/tripod/features/audit/peer"
 	"github.com/tripod-cluster/tripod/features/backup/peer/access"
 	"github.com/tripod-cluster/tripod/features/backup/peer/coordinator"
 	"github.com/tripod-cluster/tripod/features/backup/peer/restore"
@@ -21,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/status"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/why"
 	diskspeer "github.com/tripod-cluster/tripod/features/disks/peer"
+	loginpeer "github.com/tripod-cluster/tripod/features/login/peer"
 	"github.com/tripod-cluster/tripod/features/networks/addresspool"
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
@@ -30,6 +32,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/restore/podholds"
 	"github.com/tripod-cluster/tripod/features/security/peer/adminaccess"
 	"github.com/tripod-cluster/tripod/features/security/peer/cis"
+	"github.com/tripod-cluster/tripod/features/security/peer/revocation"
 	"github.com/tripod-cluster/tripod/features/siteconfig/peer/sitesections"
 	sitednspeer "github.com/tripod-cluster/tripod/features/sitedns/peer"
 	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
@@ -51,6 +54,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		return nil, err
 	}
 	p.certs = p.newCerts()
+	ledger := p.newLedger()
+	p.seenCertificates = revocation.NewObserver()
 	p.encryption = newEncryption(local, p.certs, p.space.Quota)
 	p.heartbeats = heartbeats.NewRecorder()
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
@@ -69,15 +74,17 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
 	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
 	p.status = status.New(local, all, p.leader.Status)
-	p.security.Connect(hardeningDependencies(local, o.Options, p.certs))
+	p.security.Connect(hardeningDependencies(local, o.Options, p.certs, applications))
+	upgrades.Upgrades.ApplySecurityDefaults = p.security.FinishUpgrade
 	backups := access.New(local)
 	backups.Ceph = storage
 	restores := restore.New(local, backups)
 	p.leader.VolumeRestorer, p.leader.Ceph = restores, storage.Provisioner
 	holds := coordinator.NewHolds(local)
 	p.leader.KeptForBackup = holds.Keeps
+	p.leader.Ledger = ledger
 	membership := newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord)
-	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, RemovePeer: membership.Remove}
+	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, Ledger: ledger, RemovePeer: membership.Remove}
 	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
 	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
 
@@ -122,7 +129,10 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		sitesections.Feature(local, p.certs.Rotator.Document, peer.NewAdmin(filepath.Join(o.RuntimeDir, filepath.Base(peer.AdminSocket)))),
 		restorepeer.Feature(p.api.Client),
 		podholds.Feature(local.API, local.Log),
-		adminaccess.Feature(local),
+		adminaccess.Feature(local, ledger),
+		revocation.Service{Peer: local, Ledger: ledger, Observer: p.seenCertificates, IgnoresRevocations: upgrades.Upgrades.NodeIgnoresRevocations}.Feature(),
+		loginpeer.Feature(local, ledger, p.recordAuditEvent),
+		auditpeer.Feature(local),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),

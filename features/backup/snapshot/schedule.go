@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -28,10 +29,12 @@ const (
 	retryAfter = 5 * time.Minute
 )
 
-// Config says what a Schedule does. All fields but Peer, UrgentPrefix, Verify,
+// Config says what a Schedule does. All fields but Peer, UrgentPrefixes, Verify,
 // Clock, Log and Registerer are required.
 type Config struct {
 	Dir string
+	// StateDir is the peer's state directory, which has its keys.
+	StateDir string
 	// Settings returns the current settings, and a channel that is closed at their next change.
 	Settings func() (Settings, <-chan struct{})
 	Store    *store.Store
@@ -42,13 +45,13 @@ type Config struct {
 	Origin func() etcddb.Origin
 	// Ready tells whether the local state is worth a snapshot: it has caught up.
 	Ready func() bool
-	// UrgentPrefix covers the keys whose changes must not wait for the interval, because the loss of all peers would undo them.
-	UrgentPrefix string
+	// UrgentPrefixes cover the keys whose changes must not wait for the interval, because the loss of all peers would undo them.
+	UrgentPrefixes []string
 	// Uploads tells whether this peer copies to the destinations.
 	Uploads func() bool
 	// Verify reads the snapshot in a file as a restore would, see Verify of the package; nil
 	// where none is read back by itself.
-	Verify func(ctx context.Context, path string) (Report, error)
+	Verify func(ctx context.Context, path string, o etcddb.Options) (Report, error)
 	// Clock is the host's time, which dates snapshots and may be wrong and jump; nil for
 	// time.Now. Intervals are measured by the clock of the process.
 	Clock      func() time.Time
@@ -91,7 +94,7 @@ func New(c Config) (*Schedule, error) {
 		c.Clock = time.Now
 	}
 	label := []string{"place"}
-	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: &Owners{}}, began: time.Now(), local: &placed{PlaceStatus: snapshotapi.PlaceStatus{Place: Local}}, metrics: metrics{
+	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, stateDir: c.StateDir, owners: &Owners{}}, began: time.Now(), local: &placed{PlaceStatus: snapshotapi.PlaceStatus{Place: Local}}, metrics: metrics{
 		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
 		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
 		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
@@ -164,22 +167,20 @@ func (s *Schedule) due() bool {
 	return s.rhythm.due(now) || isUrgent && !s.rhythm.isPausing(now)
 }
 
-// lacksUrgentChange reports whether a key under UrgentPrefix is newer than all scheduled snapshots. Manual ones do not count,
+// lacksUrgentChange reports whether a key under UrgentPrefixes is newer than all scheduled snapshots. Manual ones do not count,
 // because they are not copied to the destinations.
 func (s *Schedule) lacksUrgentChange(own []snapshotapi.File) bool {
-	if s.cfg.UrgentPrefix == "" {
-		return false
-	}
 	var saved int64
 	for _, f := range own {
 		if f.Kind == snapshotapi.Auto {
 			saved = max(saved, f.Revision)
 		}
 	}
-	prefix := []byte(s.cfg.UrgentPrefix)
-	keys, err := s.cfg.Store.Range(&pb.RangeRequest{Key: prefix, RangeEnd: append(prefix, 0xff), KeysOnly: true, MinModRevision: saved + 1})
-	// The read fails only under a corruption alarm. Extra snapshots would then push out the good ones.
-	return err == nil && len(keys.Kvs) > 0
+	return slices.ContainsFunc(s.cfg.UrgentPrefixes, func(prefix string) bool {
+		keys, err := s.cfg.Store.Range(&pb.RangeRequest{Key: []byte(prefix), RangeEnd: append([]byte(prefix), 0xff), KeysOnly: true, MinModRevision: saved + 1})
+		// The read fails only under a corruption alarm. Extra snapshots would then push out the good ones.
+		return err == nil && len(keys.Kvs) > 0
+	})
 }
 
 // cluster is the one whose snapshots are taken.
@@ -208,6 +209,7 @@ func (s *Schedule) once() {
 func (s *Schedule) Save(kind snapshotapi.Kind) (snapshotapi.File, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
+	s.keepKeys()
 	began := time.Now()
 	o := s.cfg.Origin()
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
@@ -229,6 +231,7 @@ func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (snapshotapi.F
 	}
 	s.saving.Lock()
 	defer s.saving.Unlock()
+	s.keepKeys()
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
 	dir := s.dir
 	dir.neverPruneForSpace = true
@@ -237,6 +240,13 @@ func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (snapshotapi.F
 		s.cfg.Log.Warn("snapshot taken without a quorum; it may lack recent writes", "name", f.Name, "bytes", f.Bytes)
 	}
 	return f, err
+}
+
+// keepKeys requires s.saving. A failure must not prevent the snapshot, and the next one tries again.
+func (s *Schedule) keepKeys() {
+	if err := seal.KeepSnapshotKeys(pkiDir(s.cfg.StateDir)); err != nil {
+		s.cfg.Log.Warn("cannot keep the snapshot keys; once the CAs are retired, today's snapshots need the recovery key", "error", err)
+	}
 }
 
 // failed remembers why the last attempt at a place failed.

@@ -42,6 +42,7 @@ type RestoreOptions struct {
 	Config        peer.Config
 	Path          string // of the snapshot
 	SkipHashCheck bool
+	Unwrap        etcddb.Unwrap // decrypts and authenticates it; nil for a plain file that is trusted
 	Revision      Revision
 	Place         Place
 	// RecoveryKey is the text of the cluster's key: with it a host that is no peer becomes
@@ -230,7 +231,7 @@ func (o *RestoreOptions) subject() string {
 
 // read loads and checks the snapshot.
 func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
-	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck})
+	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck, Unwrap: o.Unwrap})
 	if err != nil {
 		return s, info, err
 	}
@@ -509,7 +510,7 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	case id.Alone:
 		fmt.Fprintf(out, "Inspect it with kubectl --kubeconfig %s. `controld reset --yes` ends the test restore.\n", peer.AdminKubeconfig)
 	case len(n.Expected) == 0:
-		fmt.Fprintln(out, "No other peer is known. To add peers, run `controld join --reset` on their hosts with a token from this peer.")
+		fmt.Fprintln(out, "No other peer is known. To add peers, run `controld join --reset` on their hosts, each with a token from `controld token --role peer`.")
 	default:
 		fmt.Fprintln(out, "`controld status` shows the peers. Remove a host that will not come back with `controld member remove`.")
 	}

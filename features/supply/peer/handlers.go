@@ -36,12 +36,12 @@ var (
 
 // APIRoutes returns the routes for the API port.
 func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
-	images := &registry.Server{Keeper: s.Supply, Port: s.Config.APIPort, Relay: s.relayURL, User: apiport.UserName, Log: s.Log}
+	images := &registry.Server{Keeper: s.Supply, Port: s.Config.APIPort, Relay: s.relayURL, User: apiport.UserName, CheckPush: s.checkPush, Log: s.Log}
 	return feature.CancelledWith(ctx,
 		hostapi.HandleRaw(registryRoute, images.ServeHTTP),
 		hostapi.HandleRaw(aptRoute, s.servePackages),
 		hostapi.HandleRaw(setupRoute, s.serveSetupScript),
-		hostapi.HandleRaw(supplyRoute, restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyAPI().Handler()).ServeHTTP),
+		hostapi.HandleRaw(supplyRoute, restrictToReplication(apiserver.IsPeer, s.supplyAPI().Handler()).ServeHTTP),
 	)
 }
 

@@ -31,9 +31,9 @@ var (
 	// notStored are names that look like Tripod's stored data, with what they are instead.
 	notStored = map[string]string{
 		"/tripod/fencing0":    "the end of a key range",
-		"admission.json":      "a temporary file of the API server",
 		"backup-site":         "the temporary files of a running backup",
 		"/etc/ceph/ceph.conf": "Ceph's",
+		"/etc/nftables.conf":  "the operator's firewall",
 		"bcrypt.py":           "an empty Python module for the manager of Ceph",
 		"boot_id":             "the kernel's",
 		"config.json":         "the operator's registry credentials",

@@ -34,6 +34,7 @@ func TestPodNetwork_SourceChecks(t *testing.T) {
 	bootHosts(t, 2)
 	first, second := bed.Host(1), bed.Host(2)
 	first.Run(t, "controld init")
+	first.Await(t, "kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged") // for NET_ADMIN
 	for _, h := range []testbed.Host{first, second} {
 		addNode(t, h)
 		h.Run(t, "echo 'network: {vxlan: always}' >>/etc/noded/noded.yaml; systemctl restart noded")
@@ -74,7 +75,6 @@ func TestPodNetwork_SourceChecks(t *testing.T) {
 	first.ExpectFailure(t, curl+"tftp://"+bed.Host(2).Addr()+":8472/file", "exit code 28")
 	first.Run(t, counter+" | grep -v 'packets 0 '")
 
-	first.Run(t, "nft flush ruleset")
-	first.Await(t, "nft list tables", "bridge tripod_source", "ip tripod_vxlan")
+	first.Run(t, "nft flush ruleset; nft list tables", "bridge tripod_source", "ip tripod_vxlan")
 	expectChecks()
 }
