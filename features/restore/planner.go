@@ -7,6 +7,8 @@ type planner struct {
 	saved, live *State
 	options     Options
 	steps       map[Ref]*Step
+	// returningAccounts is filled by withoutReturningAccounts.
+	returningAccounts map[string]bool
 }
 
 // checkEffects runs the checks of all steps that write.

@@ -106,7 +106,7 @@ func TestNewPlan_ShowsOrPreventsSideEffects(t *testing.T) {
 		"queued Job":         {list{source("batch/v1 Job", "j, labels: {kueue.x-k8s.io/queue-name: q}", "spec: {}")}, nil, "skip j", "resume it"},
 
 		"Pod Security":               {nil, list{source("v1 Namespace", "shop, labels: {pod-security.kubernetes.io/enforce: restricted}", "")}, "revert shop", "from restricted"},
-		"revoked binding":            {list{binding("ServiceAccount")}, nil, "create admins", "ServiceAccount eve"},
+		"revoked binding":            {list{binding("ServiceAccount")}, nil, "skip admins", "ServiceAccount eve"},
 		"user in a new namespace":    {list{binding("User")}, list{newNamespace}, "create admins", "User eve"},
 		"account in a new namespace": {list{binding("ServiceAccount")}, list{newNamespace}, "create admins", ""},
 		"narrowed Role":              {list{source(rbac+"Role", "r", "rules: [{verbs: ['*']}]")}, list{source(rbac+"Role", "r", "rules: [{verbs: [get]}]")}, "revert r", "revoked"},
