@@ -30,7 +30,7 @@ func printBackup(out io.Writer, s *sitebackup.Status, now time.Time) {
 		if v.LastGood.IsZero() { // A set may have an earlier PVC of this name.
 			age = "not saved since the PVC was created"
 			if !v.BoundSince.IsZero() && !s.NextBackup.IsZero() {
-				age += "; the next backup is at " + s.NextBackup.UTC().Format("2006-01-02 15:04 UTC")
+				age += "; the next backup is at " + s.NextBackup.UTC().Format("2006-01-02 15:04 UTC") + ", or run `controld backup create`"
 			}
 		}
 		fmt.Fprintf(out, "  volume %s: %s%s\n", v.Key(), age, note)

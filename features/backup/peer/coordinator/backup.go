@@ -245,7 +245,7 @@ func (b *backupRun) writeSet(ctx context.Context) error {
 	for _, v := range volumes {
 		b.set.Volumes = append(b.set.Volumes, v.Volume)
 	}
-	b.progress.setStep("backing up the cluster snapshot, the supply and the configuration")
+	b.progress.setStep("backing up the cluster snapshot and the other files of the site")
 	if err := b.saveSite(ctx, site, dir, report); err != nil {
 		return fmt.Errorf("back up the cluster's state: %w", err)
 	}
