@@ -19,7 +19,7 @@ func HasOnSiteCopy(stateDir string) bool {
 }
 
 // ErrNoOnSiteBackups means that no host has a copy, and that none had one before.
-var ErrNoOnSiteBackups = errors.New("the site has no backups yet: run `controld backup create`")
+var ErrNoOnSiteBackups = errors.New("the site has no backups yet: `controld backup create` makes one, and `controld volume trash` lists recently deleted volumes")
 
 // DiskSpace describes a file system. Its bytes that are reserved for root are in neither field.
 type DiskSpace struct {

@@ -243,7 +243,8 @@ func (u undeletion) checkClaim(ctx context.Context, v trashapi.Volume, pv *corev
 	_, err = claims.Create(ctx, claimFor(pv), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	if apierrors.IsNotFound(err) {
 		return false, fmt.Errorf("namespace %[1]s does not exist: bring it back with its objects and volumes with "+
-			"`controld snapshot restore SNAPSHOT -n %[1]s`, or create it and repeat this command", u.namespace)
+			"`controld snapshot restore SNAPSHOT -n %[1]s`. If it is newer than the last snapshot, create it, "+
+			"repeat this command for each PVC, and only then apply its manifests", u.namespace)
 	}
 	if err != nil {
 		return false, fmt.Errorf("PVC %s cannot be created: %w", u.key(), err)

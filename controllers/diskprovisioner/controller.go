@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
+	utilcache "k8s.io/apimachinery/pkg/util/cache"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
@@ -57,6 +58,8 @@ type controller struct {
 	events        *runtime.DedupRecorder
 	clock         clock.PassiveClock
 	elapsedTime   *elapsed.Record
+	// lastTrashed has the name of the last volume that this leader has moved to the trash, by the PVC's key.
+	lastTrashed *utilcache.LRUExpireCache
 
 	mu sync.Mutex
 	// attemptsByClaim holds the CreateVolume calls whose outcome is not known yet, by the PVC's key.
@@ -114,8 +117,8 @@ func NewWithBackups(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic
 	c := &controller{
 		client: d.Client, dynamic: custom, nodeClient: nodes, claims: claims.Lister(), volumes: volumes.Lister(), nodes: core.Nodes().Lister(),
 		classes: classes.Lister(), drivers: storage.CSIDrivers().Lister(), csiNodes: csiNodes.Lister(),
-		keptForBackup: kept,
-		restorer:      restorer, queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsedTime: d.Elapsed,
+		keptForBackup: kept, lastTrashed: utilcache.NewLRUExpireCache(maxLastTrashed),
+		restorer: restorer, queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsedTime: d.Elapsed,
 		attemptsByClaim: map[string]provisionAttempt{}, poolsByNode: map[string][]disks.Pool{}, backoffStartByClaimAndTarget: map[types.UID]map[string]time.Time{}, orphansByNode: map[string]nodeOrphans{},
 	}
 	var err error

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
+	utilcache "k8s.io/apimachinery/pkg/util/cache"
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/tripod-cluster/tripod/api/disks"
@@ -127,7 +128,7 @@ func newOrphanScanner(t *testing.T, d *fakeDisk, existing ...apiruntime.Object) 
 	t.Helper()
 	k := runtimetest.New(t, append(existing, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "here"}})...)
 	now := runtimetest.NewClock(time.Now())
-	c := &controller{client: k.Clientset, nodeClient: d, queue: noopQueue{}, events: runtime.NewDedupRecorder(k.Events), clock: now, orphansByNode: map[string]nodeOrphans{},
+	c := &controller{lastTrashed: utilcache.NewLRUExpireCache(1), client: k.Clientset, nodeClient: d, queue: noopQueue{}, events: runtime.NewDedupRecorder(k.Events), clock: now, orphansByNode: map[string]nodeOrphans{},
 		classes: k.Informers.Storage().V1().StorageClasses().Lister()}
 	var err error
 	if c.volumesByNode, err = runtime.NewIndex(k.Informers.Core().V1().PersistentVolumes().Informer(), "disks-node", func(*corev1.PersistentVolume) []string { return nil }); err != nil {

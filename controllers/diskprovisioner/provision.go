@@ -182,6 +182,7 @@ func (c *controller) createPV(ctx context.Context, key string, a claimState, nod
 	}
 	c.markAttemptPVCreated(key)
 	c.recordEvent(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on %s, in its pool %s", v.Name, describeLocation(node), poolNameForClass(a.class)))
+	c.mentionTrashedVolume(a.claim)
 	c.queue.Add(nodeKeyPrefix + node) // the scheduler stops counting the claim once it is bound
 	return 0, nil
 }

@@ -23,17 +23,32 @@ import (
 // classErasedAnnotation marks a PV whose StorageClass had disks.EraseAnnotation when the PV was created.
 const classErasedAnnotation = disks.Driver + "/class-erases-on-delete"
 
+// maxLastTrashed bounds the memory of controller.lastTrashed.
+const maxLastTrashed = 10000
+
 // removeVolume moves the volume of a PV to the trash, or erases it if the PV or its class asks for that.
 func (c *controller) removeVolume(ctx context.Context, v *corev1.PersistentVolume, location string) error {
 	if c.skipsTrash(v) {
 		return c.nodeClient.Call(ctx, location, "DeleteVolume", &csi.DeleteVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle}, &csi.DeleteVolumeResponse{})
 	}
-	err := c.nodeClient.Trash(location).MoveToTrash(ctx, v.Spec.CSI.VolumeHandle, BindingOf(v))
+	binding := BindingOf(v)
+	err := c.nodeClient.Trash(location).MoveToTrash(ctx, v.Spec.CSI.VolumeHandle, binding)
+	if err == nil {
+		c.lastTrashed.Add(binding.Claim, disks.NameOf(v.Spec.CSI.VolumeHandle), disks.TrashRetention)
+	}
 	if status.Code(err) == codes.Unimplemented && location != cephLocation {
 		return fmt.Errorf("node %s has no trash: the volume is kept until its noded is upgraded, or you run `kubectl annotate pv %s %s=true`",
 			location, v.Name, disks.EraseAnnotation)
 	}
 	return err
+}
+
+// mentionTrashedVolume is for someone who has applied a manifest again after deleting it by accident.
+func (c *controller) mentionTrashedVolume(claim *corev1.PersistentVolumeClaim) {
+	if name, found := c.lastTrashed.Get(claim.Namespace + "/" + claim.Name); found && claim.Spec.DataSourceRef == nil {
+		c.recordEvent(claim, corev1.EventTypeNormal, "EarlierVolumeInTrash", fmt.Sprintf("the new volume is empty. Volume %s of the earlier PVC "+
+			"of this name was moved to the trash: if you need its data, run `controld volume undelete %s -n %s` on a peer", name, claim.Name, claim.Namespace))
+	}
 }
 
 // BindingOf returns what the trash records of a PV.

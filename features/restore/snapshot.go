@@ -54,7 +54,8 @@ func ReadSnapshot(ctx context.Context, source Source, namespace string) (*State,
 		return nil, err
 	}
 	if values["/registry/namespaces/"+namespace] == nil {
-		return nil, fmt.Errorf("the snapshot has no namespace %s: check the name, or choose another from `controld snapshot list` or `controld backup list`", namespace)
+		return nil, fmt.Errorf("the snapshot has no namespace %s: check the name, or choose another from `controld snapshot list` or `controld backup list`; "+
+			"if it is newer than those, `controld volume trash` lists the volumes that `controld volume undelete` can bring back", namespace)
 	}
 	decrypt := source.NewDecrypt(values[source.DocumentKey])
 	state := newState(namespace)
