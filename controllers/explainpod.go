@@ -3,6 +3,7 @@ package controllers
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -34,7 +35,7 @@ func (m *Manager) ExplainPod(namespace, name string) ([]Wait, error) {
 			more = slices.DeleteFunc(more, func(w Wait) bool { return w.By != "you" })
 		}
 		for _, w := range more {
-			waits = append(waits, Wait{For: "claim " + claim + " waits for " + w.For, By: w.By})
+			waits = append(waits, Wait{For: "claim " + claim + " waits for " + strings.TrimPrefix(w.For, "its deletion waits for "), By: w.By})
 		}
 	}
 	return waits, nil

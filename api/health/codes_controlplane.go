@@ -58,7 +58,7 @@ var (
 	PeerUnreachable = define(Definition{
 		Code: "peer-unreachable", Severity: SeverityCritical, Alert: "TripodPeerDown",
 		Title:    "A peer does not answer",
-		NextStep: "Check the host's power, its network cable and `systemctl status controld`. If it is permanently gone and the others have a quorum, run `controld member remove NAME` and join another host.",
+		NextStep: "Check the host's power, its network cable and `systemctl status controld`. If it is permanently gone and the others have a quorum, run `controld node replace NAME`, which also restores its volumes.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
 	})
 	PeerNotRejoined = define(Definition{

@@ -5,7 +5,7 @@ var (
 	NodeNotReady = define(Definition{
 		Code: "node-not-ready", Severity: SeverityCritical,
 		Title:    "A node is NotReady",
-		NextStep: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there.",
+		NextStep: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there. If it is permanently gone, run `controld node replace NAME`.",
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-node-is-notready",
 	})
 	NodeCriticalProblem = define(Definition{

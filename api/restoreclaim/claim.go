@@ -108,7 +108,7 @@ func SavedVolume(set sitebackup.Set, claim sitebackup.Claim) (sitebackup.Volume,
 // CheckTarget returns an error unless an existing PVC still waits for a restore, and has the source's volume mode.
 func CheckTarget(claim *corev1.PersistentVolumeClaim, source sitebackup.Volume) error {
 	if Token(claim) == "" || claim.Spec.VolumeName != "" || claim.DeletionTimestamp != nil {
-		return fmt.Errorf("PVC %s/%s already exists, and a restore never overwrites data: name a new PVC with --to", claim.Namespace, claim.Name)
+		return fmt.Errorf("PVC %s/%s already exists, and a restore never overwrites data: name a new PVC with --to, or scale its workload to zero and delete it", claim.Namespace, claim.Name)
 	}
 	if mode := claim.Spec.VolumeMode; source.Block != (mode != nil && *mode == corev1.PersistentVolumeBlock) {
 		return fmt.Errorf("PVC %s/%s has another volume mode than the backup: delete it, and run the restore again", claim.Namespace, claim.Name)

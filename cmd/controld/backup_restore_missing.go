@@ -107,7 +107,8 @@ func missingVolumeCheck(c *cobra.Command, list func(context.Context, string) ([]
 		case errors.Is(err, errNodeDeleted):
 			return fmt.Errorf("its volume is on node %s, which is no longer in the cluster: join that host again", node)
 		case err != nil:
-			return fmt.Errorf("node %s does not confirm that it still has its volume (%w): bring that node back", node, err)
+			return fmt.Errorf("node %s does not confirm that it still has its volume (%w): bring that node back, "+
+				"or run `controld node replace %[1]s`, which restores its volumes on another host", node, err)
 		case !slices.ContainsFunc(volumes[node], func(v disks.VolumeInfo) bool { return v.Handle == pv.Spec.CSI.VolumeHandle }):
 			return errors.New("its volume is missing from its node: mount the disk that holds it")
 		}

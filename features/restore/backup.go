@@ -18,6 +18,9 @@ const (
 	keepsUnsavedData = "it keeps its current data, which this backup lacks"
 )
 
+// giveUpClaim keeps a StatefulSet from replacing the PVC with an empty one.
+const giveUpClaim = "scale its workload to zero, delete the PVC and any remaining pods"
+
 // restoreToken is restoreclaim.Token for any object.
 func restoreToken(o *object) string {
 	if o == nil || refOf(o).Kind != kindClaim || text(o, "spec", "dataSourceRef", "apiGroup") != sitebackup.SourceGroup {
@@ -54,6 +57,8 @@ func (p *Plan) UseBackup(set sitebackup.Set, saved, live *State, options Options
 		case hasData && step.Action != Skip:
 			if step.Note = appendClause(step.Note, keepsData); restoreToken(step.live) != "" {
 				step.Warning = "" // An earlier restore has replaced its volume on purpose.
+			} else if step.Warning == "" && step.live != nil && step.live.GetUID() != claim.GetUID() && volumeName(step.live) != volumeName(claim) {
+				step.warn("it was created after the backup, and has another volume: to replace that, %s, and repeat the restore", giveUpClaim)
 			}
 		case source.Outcome == sitebackup.Failed && step.Action != Skip && step.usesExistingVolume():
 			step.note(keepsUnsavedData)
@@ -90,14 +95,14 @@ func (p *Plan) WarnAboutMissingVolumes(live *State, check func(*corev1.Persisten
 		case pv != nil:
 			if err := check(pv); err != nil {
 				step.Note = ""
-				step.warn("%v; if the data is lost, delete the PVC, its pods and PersistentVolume %s, and %s", err, pv.Name, again)
+				step.warn("%v; if the data is lost, %s, delete PersistentVolume %s with --wait=false, and %s", err, giveUpClaim, pv.Name, again)
 			}
 		case volumeName(step.live) == "":
 			step.Note = ""
-			step.warn("it has no volume, and is not filled from the backup: delete the PVC and its pods, and %s", again)
+			step.warn("it has no volume, and is not filled from the backup: %s, and %s", giveUpClaim, again)
 		default:
 			step.Note = ""
-			step.warn("its PersistentVolume %s is missing: if the data is lost, delete the PVC and its pods, and %s", volumeName(step.live), again)
+			step.warn("its PersistentVolume %s is missing: if the data is lost, %s, and %s", volumeName(step.live), giveUpClaim, again)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (p protection) problemOf(v sitebackup.VolumeStatus) string {
 	case p.isAlone:
 		return onsite.ErrOneHost.Error()
 	case v.LastGood.After(v.LastElsewhere):
-		return "only the volume's own host has its last backup: see `controld backup status`"
+		return "only the volume's own host has its last backup: bring the other copy's host back, or run `controld backup create`"
 	case v.Outcome == sitebackup.Failed || v.Outcome == sitebackup.Unsupported:
 		return "the last backup has left it out: see `controld backup status`"
 	case p.interval == 0:

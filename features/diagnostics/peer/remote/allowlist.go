@@ -24,7 +24,7 @@ var allowedWaits = compileAllowlist(`(claim NAME waits for )?`,
 	`pod NAME to start(: container NAME(: [A-Z][A-Za-z]+| exited with code \d+))?`,
 	`pod NAME to start: (container NAME: CreateContainerConfigError|its last warning is FailedMount: volume "NAME"): `+missingObject,
 	`pod NAME to be ready: (readiness gate NAME|container NAME is running, but its readiness or startup probe has not passed)`,
-	`\d+ more pods? to be ready|its deletion waits for finalizer NAME`,
+	`\d+ more pods? to be ready|(its deletion waits for )?finalizer NAME`,
 
 	// Deployments, StatefulSets and Jobs
 	`the controller to observe its latest generation`,
