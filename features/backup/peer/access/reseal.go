@@ -28,6 +28,7 @@ func (m *Manager) followKeys(ctx context.Context) {
 	var seen records.Version
 	var seenAt *connection
 	var retry <-chan time.Time
+	retryDelay := keyPollInterval // It starts short, because the hosts that have the backups return soon after a restore.
 	poll := time.Tick(keyPollInterval)
 	for {
 		select {
@@ -51,7 +52,9 @@ func (m *Manager) followKeys(ctx context.Context) {
 		seen, retry = version, nil
 		if err := m.resealDestination(ctx); err != nil { // The disk may be detached. The next backup reports the error.
 			m.peer.Log.Debug("cannot reseal the backup destination; retrying", "err", err)
-			retry = time.After(resealRetryInterval)
+			retry, retryDelay = time.After(retryDelay), min(retryDelay*3/2, resealRetryInterval)
+		} else {
+			retryDelay = keyPollInterval
 		}
 	}
 }

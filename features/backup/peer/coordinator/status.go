@@ -89,7 +89,7 @@ func (r reporter) warnings() (warnings []health.Warning) {
 	)
 	if s.Owner != "" && s.Owner != r.runs.cluster() {
 		warnings = append(warnings, health.New(health.BackupFailing, "", "backups are stopped, because the destination belongs to another cluster ID").WithSubject("owner").
-			WithNextStep("Check that the destination is reachable. If this cluster replaces the other, as after a restore on new hosts, run `controld backup init --recovery-key FILE --take-over`."))
+			WithNextStep("After a restore on the same peers, this ends by itself once the destination is reachable. If this cluster replaces the other, as after a restore on new hosts, run `controld backup init --recovery-key FILE --take-over`."))
 	}
 	if len(s.DamagedSets) > 0 {
 		warnings = append(warnings, health.New(health.BackupDamaged, "", shorten("these backup sets are damaged: "+strings.Join(s.DamagedSets, ", "))))
