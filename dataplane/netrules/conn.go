@@ -24,12 +24,14 @@ type conn struct {
 	readBuf []byte
 }
 
+func newConn(fd int) *conn { return &conn{fd: fd, readBuf: make([]byte, 256<<10)} }
+
 func dialNetfilter() (*conn, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nil, fmt.Errorf("open a netfilter netlink socket: %w", err)
 	}
-	c := &conn{fd: fd, readBuf: make([]byte, 256<<10)}
+	c := newConn(fd)
 	fail := func(what string, err error) (*conn, error) {
 		unix.Close(fd)
 		return nil, fmt.Errorf("%s the netfilter netlink socket: %w", what, err)

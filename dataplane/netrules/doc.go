@@ -2,7 +2,7 @@
 //
 // Table and IncrementalTable write native nftables tables with their sets and maps, which `nft list table` prints. A
 // Table compares its whole content on each change. An IncrementalTable tracks the elements and chains that changed, for
-// the large table of the nftables proxy mode.
+// the large table of the nftables proxy mode. A ProtectedTable is a Table that a firewall reload cannot flush.
 //
 // Writer writes iptables rules in the form that iptables-nft itself writes, so that iptables-save and iptables -S
 // print them with their chains and comments.

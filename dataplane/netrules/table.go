@@ -93,7 +93,7 @@ type Table struct {
 	conn   *conn
 	family Family
 	name   string
-	owned  bool // see IncrementalTable.Protect
+	owned  bool // the socket owns the table; see Owner
 
 	applied *appliedState // nil if the kernel's state is unknown
 	handle  uint64        // the kernel's handle of the table
