@@ -10,6 +10,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	coreinformers "k8s.io/client-go/informers/core/v1"
+
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 )
 
 // Mode selects between the built-in pod network and a third-party CNI.
@@ -36,6 +38,8 @@ type Config struct {
 	ServiceCIDRs []netip.Prefix // required
 	DNS          netip.Addr     // where this node serves cluster DNS; invalid if it does not
 
+	// TableOwner protects the nftables tables from other programs. With nil, flushed tables are restored within seconds.
+	TableOwner *netrules.Owner
 	// CheckSources binds each pod to its own IP and MAC addresses, and accepts VXLAN only from nodes.
 	CheckSources bool
 	// Encrypt sends traffic for the pods of other nodes only through WireGuard, on the UDP port after VXLANPort.

@@ -16,17 +16,18 @@ const (
 
 // filterTable is an nftables table that exists only while it has chains. It is not safe for concurrent use.
 type filterTable struct {
+	owner  *netrules.Owner
 	family family
 	name   string
 
-	table   *netrules.Table // nil unless the table was written
-	deleted bool            // the table is known not to exist
-	damaged bool            // another program has changed the table since it was written
+	table   *netrules.ProtectedTable // nil unless the table was written
+	deleted bool                     // the table is known not to exist
+	damaged bool                     // another program has changed the table since it was written
 }
 
 // ipFilterTables returns a table for each IP family.
-func ipFilterTables(name string) []*filterTable {
-	return []*filterTable{{family: ipv4, name: name}, {family: ipv6, name: name}}
+func ipFilterTables(owner *netrules.Owner, name string) []*filterTable {
+	return []*filterTable{{owner: owner, family: ipv4, name: name}, {owner: owner, family: ipv6, name: name}}
 }
 
 // apply writes the content, and restores the table if another program has flushed it.
@@ -38,7 +39,7 @@ func (t *filterTable) apply(ctx context.Context, content netrules.Content) (err 
 		t.close()
 	}
 	if t.table == nil {
-		if t.table, err = netrules.OpenTable(t.family, t.name); err != nil {
+		if t.table, err = netrules.OpenProtectedTable(t.owner, t.family, t.name); err != nil {
 			return err
 		}
 	}
@@ -71,7 +72,7 @@ func (t *filterTable) close() {
 
 // removeFilterTables deletes the tables of the security settings.
 func removeFilterTables() (errs []error) {
-	for _, t := range append(newPodFilter().tables(), ipFilterTables(vxlanTable)...) {
+	for _, t := range append(newPodFilter(nil).tables(), ipFilterTables(nil, vxlanTable)...) {
 		errs = append(errs, t.apply(context.Background(), netrules.Content{}))
 	}
 	return errs

@@ -27,17 +27,19 @@ var ofTheLink = map[family]netip.Prefix{
 // firewall holds the rules of the pod network in one family: an nf_tables table of our own for masquerading, and chains
 // in iptables' filter table, since an accept in a table of our own would not outdo a DROP policy there.
 type firewall struct {
+	owner   *netrules.Owner
 	family  family
 	cluster netip.Prefix // invalid: the cluster lacks the family, and there are no rules
 
 	// What was written.
-	table *netrules.Table
-	tails map[string]netrules.TailChain // by hook
+	table   *netrules.ProtectedTable
+	damaged bool                          // the table is no longer intact
+	tails   map[string]netrules.TailChain // by hook
 }
 
-func newFirewalls(cluster []netip.Prefix) (out []*firewall) {
+func newFirewalls(owner *netrules.Owner, cluster []netip.Prefix) (out []*firewall) {
 	for _, f := range families {
-		out = append(out, &firewall{family: f, cluster: firstPrefixOfFamily(f, cluster), tails: map[string]netrules.TailChain{}})
+		out = append(out, &firewall{owner: owner, family: f, cluster: firstPrefixOfFamily(f, cluster), tails: map[string]netrules.TailChain{}})
 	}
 	return out
 }
@@ -50,12 +52,12 @@ func (f *firewall) apply(ctx context.Context, p plan) error {
 	}
 	missing := false
 	if f.table == nil {
-		t, err := netrules.OpenTable(f.family, natTable)
+		t, err := netrules.OpenProtectedTable(f.owner, f.family, natTable)
 		if err != nil {
 			return err
 		}
-		n, _ := netrules.CountRules(f.family, natTable, natChain) // then it may be
-		f.table, missing = t, n == 0
+		masquerades, _ := t.HasRules(natChain) // After an error, the rule may be missing.
+		f.table, missing = t, !masquerades
 	}
 	if !block.IsValid() {
 		defer f.close()
@@ -155,24 +157,23 @@ func (f *firewall) tableLost() bool {
 		return false
 	}
 	if intact, err := f.table.Intact(); err == nil && !intact {
-		return true
+		f.damaged = true
 	}
-	n, err := netrules.CountRules(f.family, natTable, natChain)
-	return err == nil && n != 1
+	return f.damaged
 }
 
 // close leaves the rules as they are.
 func (f *firewall) close() {
 	if f.table != nil {
 		_ = f.table.Close() // a socket with nothing under way
-		f.table = nil
+		f.table, f.damaged = nil, false
 	}
 }
 
 // removeRules takes away every rule that this package writes.
 func removeRules() error {
 	var errs []error
-	for _, f := range newFirewalls(nil) {
+	for _, f := range newFirewalls(nil, nil) {
 		errs = append(errs, f.apply(context.Background(), plan{}), f.acceptInput(netip.Addr{}, 0))
 	}
 	return errors.Join(errs...)

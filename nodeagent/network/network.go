@@ -90,8 +90,8 @@ func New(cfg Config) (*Network, error) {
 		n.lacks = []string{"pods of this node get no IPv6 address: " + why}
 	}
 	n.plugins.configured = cfg.CNIBinDirs
-	n.firewalls = newFirewalls(n.cfg.ClusterCIDRs)
-	n.podFilter, n.vxlanFilter = newPodFilter(), ipFilterTables(vxlanTable)
+	n.firewalls = newFirewalls(cfg.TableOwner, n.cfg.ClusterCIDRs)
+	n.podFilter, n.vxlanFilter = newPodFilter(cfg.TableOwner), ipFilterTables(cfg.TableOwner, vxlanTable)
 	if n.configured() {
 		n.ready = nil // a restart must not make the node NotReady for a moment
 	}

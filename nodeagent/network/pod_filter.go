@@ -28,9 +28,9 @@ type podFilter struct {
 	encryption []*filterTable
 }
 
-func newPodFilter() *podFilter {
-	return &podFilter{ports: map[string]podAddresses{}, source: &filterTable{family: netrules.Bridge, name: sourceTable},
-		bypass: ipFilterTables(sourceTable), encryption: ipFilterTables(encryptionTable)}
+func newPodFilter(owner *netrules.Owner) *podFilter {
+	return &podFilter{ports: map[string]podAddresses{}, source: &filterTable{owner: owner, family: netrules.Bridge, name: sourceTable},
+		bypass: ipFilterTables(owner, sourceTable), encryption: ipFilterTables(owner, encryptionTable)}
 }
 
 func (f *podFilter) tables() []*filterTable {

@@ -105,7 +105,7 @@ func TestSourceChecks_RunningAndNewPods(t *testing.T) {
 	// A pod that starts before the first sync of a new process gets its rules, and the others keep theirs.
 	added := a.addPod()
 	a.net.closeFilters()
-	a.net.podFilter = newPodFilter()
+	a.net.podFilter = newPodFilter(nil)
 	a.mustRunInside(func() error { return a.net.FilterPod(t.Context(), types.UID(added.id())) })
 	expectSourceChecks(t, added, receiver, true)
 	expectSourceChecks(t, a.pod, receiver, true)
@@ -166,7 +166,7 @@ func TestSourceChecks_KernelWithoutBridgeTables(t *testing.T) {
 		t.Errorf("got %q after the probe, want no %s", got, sourceTable)
 	}
 
-	a.net.podFilter = newPodFilter()
+	a.net.podFilter = newPodFilter(nil)
 	a.net.podFilter.source.family = unknownFamily
 	a.sync()
 	probeErr := a.runInside(probe)

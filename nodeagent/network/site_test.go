@@ -26,6 +26,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
@@ -93,6 +94,7 @@ type host struct {
 	net                       *Network
 
 	checkSources, encrypt bool // the security settings of the next restart
+	tableOwner            *netrules.Owner
 	annotations           map[string]string
 	patchErr              error // if set, updates of the Node fail
 }
@@ -175,7 +177,7 @@ func (h *host) assignPodCIDRs(blocks []family) {
 // restart simulates a restart of noded with the given cluster IP families, and syncs once.
 func (h *host) restart(cluster []family) {
 	h.t.Helper()
-	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan, CheckSources: h.checkSources, Encrypt: h.encrypt,
+	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan, CheckSources: h.checkSources, Encrypt: h.encrypt, TableOwner: h.tableOwner,
 		GetNode:   func(context.Context) (*v1.Node, error) { return h.node(), nil },
 		PatchNode: h.patchNode, EncryptionRequested: func(context.Context) bool { return h.site.encryptionRequested },
 		ClusterCIDRs: prefixesForFamilies(cluster, podNet), ServiceCIDRs: prefixesForFamilies(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),

@@ -4,7 +4,7 @@
 // It writes the rules that package dataplane/netpolicy/rules compiles. No container starts before Admit returns, when the kernel
 // has the pod's rules.
 //
-// The rules outlive the process. The last state is saved on disk, so that pods can start after a reboot with no
+// The rules stay when Run returns. The last state is saved on disk, so that pods can start after a reboot with no
 // reachable peer. A pod that was deleted from the API stays isolated until its last process exits.
 package guard
 
@@ -29,6 +29,8 @@ const initialSyncTimeout = 15 * time.Second
 // Config configures a Guard.
 type Config struct {
 	File string // where the last State is kept
+	// Owner protects the rules from other programs. With nil, flushed rules are restored within two seconds.
+	Owner *netrules.Owner
 	// Bridge is the name of the pod bridge, or empty if there is none.
 	Bridge string
 	// Leave returns the name of the third-party CNI to which enforcement is left, or "" for the built-in network. It
@@ -94,7 +96,7 @@ func New(cfg Config) (*Guard, error) {
 		g.loadStateFile()
 	}
 	for _, f := range []netrules.Family{netrules.IPv4, netrules.IPv6} {
-		t, err := netrules.OpenTable(f, rules.Name)
+		t, err := netrules.OpenProtectedTable(cfg.Owner, f, rules.Name)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("network policies: %w", err), g.close())
 		}

@@ -20,7 +20,7 @@ const (
 
 type ruleTable struct {
 	planner        rules.Planner
-	kernelTable    *netrules.Table
+	kernelTable    *netrules.ProtectedTable
 	existsInKernel bool
 }
 
@@ -67,7 +67,7 @@ func (g *Guard) checkDrift() bool {
 	drifted := g.delegatedToOtherCNI != (g.cfg.Leave() != "")
 	for _, t := range g.ruleTables {
 		if ok, err := t.kernelTable.Intact(); err == nil && !ok {
-			g.cfg.Log.Warn("the network policy rules were removed by another program; restoring them")
+			g.cfg.Log.Warn("another program has removed, saved or loaded the network policy rules; writing them again")
 			drifted = true
 		}
 		if !t.existsInKernel { // Loading a saved ruleset may restore a table with rules for earlier pods at these addresses.
@@ -154,11 +154,11 @@ func (g *Guard) close() error {
 	return errors.Join(errs...)
 }
 
-// Remove deletes all network policy rules. It is used when noded is removed from a host.
+// Remove deletes all network policy rules. It is used when noded is removed from a host, after their Owner has released them.
 func Remove() error {
 	var errs []error
 	for _, f := range []netrules.Family{netrules.IPv4, netrules.IPv6} {
-		t, err := netrules.OpenTable(f, rules.Name)
+		t, err := netrules.OpenProtectedTable(nil, f, rules.Name)
 		if err == nil {
 			err = errors.Join(t.Delete(), t.Close())
 		}
