@@ -19,15 +19,24 @@ import (
 // another configuration's.
 func Inherited(prefix string) map[string]*os.File {
 	out := map[string]*os.File{}
-	for _, f := range activation.Files(true) {
+	for _, f := range All() {
 		if name, ok := strings.CutPrefix(f.Name(), legal(prefix)); ok && prefix != "" && out[name] == nil {
 			out[name] = f
 			continue
 		}
 		f.Close()
-		_, _ = systemd.SdNotify(false, "FDSTOREREMOVE=1\nFDNAME="+f.Name())
+		Forget(f.Name())
 	}
 	return out
+}
+
+// All returns every socket that systemd kept from an earlier run, with the name under which it is stored. Only the first
+// call of All or Inherited in a process gets them.
+func All() []*os.File { return activation.Files(true) }
+
+// Forget makes systemd close the sockets with this name.
+func Forget(name string) {
+	_, _ = systemd.SdNotify(false, "FDSTOREREMOVE=1\nFDNAME="+legal(name)) // This fails outside of systemd.
 }
 
 // Keep has systemd hold a socket; outside of systemd it does nothing.
