@@ -61,6 +61,7 @@
 //	peers        the connection to whichever API peer lives
 //	network      the pod network
 //	clusterdns   the cluster's names
+//	standby      answers DNS queries and holds the nftables tables while noded is stopped
 //	clustertime  the time by the clock of the API's peers
 //	shutdown     holds up the host's shutdown until pods have ended
 //	server       the HTTPS API on 10250

@@ -59,7 +59,7 @@ func command() *cobra.Command {
 	load := func() (config.Config, error) { return config.Load(*path, *path == config.Path) }
 	cli.AddGroup(root, "Set up", preflightCommand(load), joinCommand(load), configCommand(load), resetCommand(load))
 	cli.AddGroup(root, "Inspect and repair", statusCommand(load), whyCommand(), fencingCommand(load))
-	root.AddCommand(runCommand(load), upkeepCommand())
+	root.AddCommand(runCommand(load), standbyCommand(), upkeepCommand())
 	root.AddCommand(cli.VersionCommand("noded", version.Get().GitVersion, versionLine()), cli.ManPageCommand("noded", 8))
 	cli.Finish(root)
 	return root

@@ -138,6 +138,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	// Pods that still run keep their isolation, and the runtime needs the CNI configuration and plugins to stop them later.
 	if stopErr == nil {
 		step("stop the fencing agent", daemon.ResetFencing(ctx))
+		step("stop the standby", daemon.ResetStandby(ctx))
 		step("remove NetworkPolicy rules", guard.Remove())
 		step("remove bandwidth limits", bandwidth.Reset())
 		step("remove the pod network", errors.Join(network.ResetCluster(cfg.Network.CNIConfDir, clusterCIDRs), network.RemovePluginLinks(cfg.Network.CNIBinDirs)))

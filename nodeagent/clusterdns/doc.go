@@ -18,8 +18,8 @@
 //
 // When the API is away, the last known state is served on. It is also kept in a
 // file, so that a noded that starts meanwhile, or before the first list is there,
-// answers at once. The sockets outlive noded too, in systemd's keeping: what is asked
-// during a restart is answered after it.
+// answers at once. While noded does not run, package standby answers on the same
+// sockets.
 //
 // Records live for a second: whoever asks again pays some microseconds, and nobody
 // goes on with an address that is gone.

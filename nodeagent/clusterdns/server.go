@@ -89,6 +89,13 @@ func New(cfg Config) (*Server, error) {
 // Configure replaces the cluster's DNS settings, which must be normalized. A change empties the cache.
 func (s *Server) Configure(settings sitedns.Settings) { s.routes.configure(settings) }
 
+// Settings returns the last argument of Configure.
+func (s *Server) Settings() sitedns.Settings {
+	s.routes.mu.Lock()
+	defer s.routes.mu.Unlock()
+	return s.routes.settings
+}
+
 // Upstreams returns the servers to which queries are forwarded now.
 func (s *Server) Upstreams() (groups []upstreams.Group) {
 	for _, g := range s.routes.current().groups {

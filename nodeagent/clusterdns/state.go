@@ -33,13 +33,43 @@ func (s *Server) load() {
 		s.log.Warn("cluster DNS: cannot read the saved records; waiting for the list of Services", "file", s.cfg.StateFile, "err", err)
 		return
 	}
+	s.Restore(append([]*Service{}, list...)) // The file has null if there are no Services.
+	s.written = s.zone.changes
+}
+
+// Restore replaces the saved records with those of another server, and does nothing if list is nil. Ready forgets the
+// Services that Update has not confirmed. Call Restore before Run and Update.
+func (s *Server) Restore(list []*Service) {
+	if list == nil {
+		return
+	}
+	for key := range s.loaded {
+		s.zone.Remove(key[0], key[1])
+	}
 	s.loaded = map[[2]string]bool{}
 	for _, v := range list {
 		s.zone.Set(v)
 		s.loaded[[2]string{v.Namespace, v.Name}] = true
 	}
-	s.written = s.zone.changes
 	s.know()
+}
+
+// Records returns the records of all Services, or nil if they are not known yet. The caller must not modify a Service.
+func (s *Server) Records() []*Service {
+	select {
+	case <-s.known:
+		list, _ := s.zone.all()
+		return append([]*Service{}, list...)
+	default:
+		return nil
+	}
+}
+
+// Changes returns a number that increases whenever the records change.
+func (s *Server) Changes() uint64 {
+	s.zone.mu.RLock()
+	defer s.zone.mu.RUnlock()
+	return s.zone.changes
 }
 
 // keep writes the state now and then, and when ctx ends.

@@ -16,7 +16,7 @@ import (
 
 func TestConnection_UsesTunnelAddressOfNode(t *testing.T) {
 	client := fake.NewClientset()
-	p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", client, func() string { return "" }, slog.New(slog.DiscardHandler))
+	p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", client, func() string { return "" }, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

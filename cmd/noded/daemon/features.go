@@ -27,6 +27,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 	reload := &reloader{node: n, onSignal: d.site.Retry, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads, started: checker.startReported}
 	list = feature.List{
 		sitednsnode.Feature(n, d.dns, d.networks.Active),
+		d.standbyFeature(),
 		agentFeature(n, d.agent),
 		powernode.Feature(n, d.agent),
 		feature.Of(feature.Forever("CSI drivers", d.csi.run)),

@@ -21,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/dataplane/netrules"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
@@ -47,13 +48,13 @@ var _ parts.StartGate = networkPolicyGate{}
 
 // newNetworkPolicyGate creates the node's network policy enforcer. otherCNI names the third-party CNI that provides the pod
 // network, if any.
-func newNetworkPolicyGate(cfg config.Config, node string, api kubernetes.Interface, otherCNI func() string, log *slog.Logger) (networkPolicyGate, error) {
+func newNetworkPolicyGate(cfg config.Config, node string, api kubernetes.Interface, otherCNI func() string, tables *netrules.Owner, log *slog.Logger) (networkPolicyGate, error) {
 	events := record.NewBroadcaster()
 	events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: api.CoreV1().Events("")})
 	recorder := events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: node})
 	ref := &v1.ObjectReference{Kind: "Node", APIVersion: "v1", Name: node, UID: types.UID(node)}
 	off := cfg.Network.Policies == "none"
-	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Bridge: network.Bridge, Leave: otherCNI, Off: off, WaitForTunnelSources: true, Log: log, Warn: func(why string) {
+	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Owner: tables, Bridge: network.Bridge, Leave: otherCNI, Off: off, WaitForTunnelSources: true, Log: log, Warn: func(why string) {
 		recorder.Event(ref, v1.EventTypeWarning, "NetworkPoliciesNotEnforced", why)
 	}})
 	return networkPolicyGate{g, off}, err

@@ -56,7 +56,7 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyWithoutPolicies(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			peer := clientReturningForbidden(t)
-			p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", peer, func() string { return "" }, slog.New(slog.DiscardHandler))
+			p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", peer, func() string { return "" }, nil, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
 			}

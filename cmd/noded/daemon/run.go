@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	v1 "k8s.io/api/core/v1"
-	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
@@ -26,7 +25,6 @@ import (
 	"github.com/tripod-cluster/tripod/api/nodefeed"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/dataplane/kube"
 	cephnode "github.com/tripod-cluster/tripod/features/ceph/node"
 	"github.com/tripod-cluster/tripod/features/disks/driver"
 	"github.com/tripod-cluster/tripod/features/fencing/failuredetector"
@@ -38,7 +36,6 @@ import (
 	siteconfignode "github.com/tripod-cluster/tripod/features/siteconfig/node"
 	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
-	"github.com/tripod-cluster/tripod/internal/kube/relist"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -50,6 +47,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
+	"github.com/tripod-cluster/tripod/nodeagent/standby"
 )
 
 // Run runs the node daemon until ctx is cancelled or a component fails. Containers keep running afterwards. load
@@ -69,6 +67,9 @@ func Run(ctx context.Context, file config.Config, load func() (config.Config, er
 
 func runWith(ctx context.Context, settings *configuration, site *siteconfignode.Manager, log *slog.Logger) error {
 	d, err := newDaemon(settings, site, log)
+	if d != nil {
+		defer d.closeStandbyLink()
+	}
 	if err != nil {
 		return err
 	}
@@ -95,6 +96,7 @@ type daemon struct {
 
 	serviceInformers informers.SharedInformerFactory // Services and EndpointSlices, for pod environment variables, the proxy and DNS
 	revision         revisionWatch
+	standby          *standby.Link
 	podNetwork       *network.Network
 	failureDetector  *failuredetector.Detector
 	policy           networkPolicyGate
@@ -215,20 +217,18 @@ func (d *daemon) initComponents(cfg config.Config) error {
 		return err
 	}
 
-	d.serviceInformers = informers.NewSharedInformerFactoryWithOptions(d.node.Kube, 0, informers.WithTransform(kube.Slim))
-	d.serviceInformers.InformerFor(&v1.Service{}, func(api kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
-		return relist.NewInformer(api.CoreV1().RESTClient(), "services", &v1.Service{})
-	})
-	d.serviceInformers.InformerFor(&discoveryv1.EndpointSlice{}, func(api kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
-		return relist.NewInformer(api.DiscoveryV1().RESTClient(), "endpointslices", &discoveryv1.EndpointSlice{})
-	})
+	d.serviceInformers = newServiceInformers(d.node.Kube)
 	d.revision = revisionWatch{node: d.node, serviceInformers: d.serviceInformers, leaseResourceVersions: make(chan string, 1)}
 
-	var err error
+	err := d.openStandbyLink(cfg)
+	if err != nil {
+		return err
+	}
 	d.podNetwork, err = network.New(d.withNetworkCallbacks(network.Config{
 		NodeName: d.node.Name, NodeIPs: d.addresses.IPs, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
 		MTU: cfg.Network.MTU, PodCIDRs: cfg.PodCIDRs(), ClusterCIDRs: d.networks.Active.Pods, ServiceCIDRs: d.networks.Active.Services,
 		DNS: cfg.DNSAddress(d.networks.Active), APIPort: apiPort(d.node.Peers.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.node.Informers.Core().V1().Nodes(), Logger: d.node.Log,
+		TableOwner: d.standby.Tables,
 	}))
 	if err != nil {
 		return err
@@ -236,15 +236,12 @@ func (d *daemon) initComponents(cfg config.Config) error {
 	if d.failureDetector, err = failuredetector.New(d.node, d.addresses.IPs[0], d.api.clock.Now); err != nil {
 		return err
 	}
-	if d.policy, err = newNetworkPolicyGate(cfg, d.node.Name, d.node.Kube, d.podNetwork.Other, d.node.Log); err != nil {
+	if d.policy, err = newNetworkPolicyGate(cfg, d.node.Name, d.node.Kube, d.podNetwork.Other, d.standby.Tables, d.node.Log); err != nil {
 		return err
 	}
 	capacity, _ := cfg.CapacityList() // checked when the file was read
 	reserved, _ := cfg.ReservedList()
 	taints, _ := cfg.TaintList()
-	if d.dns, err = newDNSServer(d.node, d.networks.Active, reg); err != nil {
-		return err
-	}
 	if d.csi, err = newCSIDrivers(kubeletRoot, d.node.Name, d.node.Kube, d.api.clock.Now, d.node.Log); err != nil {
 		return err
 	}

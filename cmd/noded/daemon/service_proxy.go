@@ -5,14 +5,21 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/api/networks"
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/conntrack"
 	"github.com/tripod-cluster/tripod/dataplane/kube"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
+	"github.com/tripod-cluster/tripod/internal/kube/relist"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
@@ -41,6 +48,18 @@ func newDataplane(options modes.Options, reg prometheus.Registerer) (*dataplane.
 		return nil, fmt.Errorf("service rules: %w", err)
 	}
 	return dataplane.New(dataplane.Config{Backend: backend, Stale: stale, Flows: flows, Logger: options.Logger, Registerer: reg})
+}
+
+// newServiceInformers returns the informers of all Services and EndpointSlices.
+func newServiceInformers(client kubernetes.Interface) informers.SharedInformerFactory {
+	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(kube.Slim))
+	factory.InformerFor(&v1.Service{}, func(api kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
+		return relist.NewInformer(api.CoreV1().RESTClient(), "services", &v1.Service{})
+	})
+	factory.InformerFor(&discoveryv1.EndpointSlice{}, func(api kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
+		return relist.NewInformer(api.DiscoveryV1().RESTClient(), "endpointslices", &discoveryv1.EndpointSlice{})
+	})
+	return factory
 }
 
 // serviceProxyFeature connects the watch of Services to the data plane and to cluster DNS.

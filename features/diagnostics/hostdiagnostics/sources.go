@@ -41,7 +41,7 @@ var sources = []source{
 	{name: "noded/config.yaml", command: "noded config", optional: true},
 
 	{name: journalDirectory + "controld.log", command: journalctl + "-u controld -u controld-upkeep -u controld-kubeconfig -u controld-time -u controld-poweroff -u controld-readdress"},
-	{name: journalDirectory + "noded.log", command: journalctl + "-u noded -u noded-upkeep -u noded-fencing"},
+	{name: journalDirectory + "noded.log", command: journalctl + "-u noded -u noded-upkeep -u noded-fencing -u noded-standby"},
 	{name: journalDirectory + "containerd.log", command: journalctl + "-u containerd"},
 	{name: journalDirectory + "kernel.log", command: journalctl + "_TRANSPORT=kernel"},
 	{name: journalDirectory + "network-and-time.log", command: journalctl + "-u networking -u systemd-networkd -u chrony -u systemd-timesyncd"},

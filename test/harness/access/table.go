@@ -24,6 +24,7 @@ var Listeners = []Listener{
 	{Socket: "udp *:8472", Protocol: Packets, Optional: true}, // VXLAN
 	{Socket: "raw HOST:1", Protocol: Packets, Optional: true}, // ICMP liveness probes
 	{Socket: "unix /run/noded/status.sock", Protocol: UnixSocket, Table: hostapi.NodeSocket},
+	{Socket: "unix /run/noded-standby/standby.sock", Protocol: UnixSocket, Routes: wholeListener(Refused)},
 	{Socket: "unix /var/lib/kubelet/plugins/disks.tripod.dev/csi.sock", Protocol: UnixSocket, Routes: wholeListener(Refused)},
 	{Socket: "unix /var/lib/kubelet/device-plugins/kubelet.sock", Protocol: UnixSocket, Routes: wholeListener(Refused)},
 	{Socket: "unix /var/lib/kubelet/pod-resources/kubelet.sock", Protocol: UnixSocket, Routes: wholeListener(Refused)},

@@ -109,6 +109,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"resource-claims":      {"nodeagent/dra", "claimRecord"},
 	"settings.json":        {"features/fencing/node/fencingagent/service", "settings"},
 	"site-settings.json":   {"features/siteconfig/node", "state"},
+	"takeover.json":        {"nodeagent/standby", "savedState"},
 	"userns.json":          {"nodeagent/userns", "Range"},
 	"volume.json":          {"features/disks/images", "imageMetadata"},
 	"witness.json":         {"features/fencing/node/fencingagent/witness", "stateFile"},

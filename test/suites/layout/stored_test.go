@@ -34,6 +34,7 @@ var (
 		"admission.json":      "a temporary file of the API server",
 		"backup-site":         "the temporary files of a running backup",
 		"/etc/ceph/ceph.conf": "Ceph's",
+		"/etc/nftables.conf":  "the operator's firewall",
 		"bcrypt.py":           "an empty Python module for the manager of Ceph",
 		"boot_id":             "the kernel's",
 		"config.json":         "the operator's registry credentials",
