@@ -74,7 +74,6 @@ func TestPodNetwork_SourceChecks(t *testing.T) {
 	first.ExpectFailure(t, curl+"tftp://"+bed.Host(2).Addr()+":8472/file", "exit code 28")
 	first.Run(t, counter+" | grep -v 'packets 0 '")
 
-	first.Run(t, "nft flush ruleset")
-	first.Await(t, "nft list tables", "bridge tripod_source", "ip tripod_vxlan")
+	first.Run(t, "nft flush ruleset; nft list tables", "bridge tripod_source", "ip tripod_vxlan")
 	expectChecks()
 }

@@ -54,6 +54,7 @@ func TestUpgrade_RunsMixedAndRollsBack(t *testing.T) {
 		t.Log(operator.Run(t, step.command+" 2>&1"))
 		for _, h := range bed.Peers() {
 			h.AwaitEqual(t, `dpkg-query -W -f '${Version}\n' controld noded tripod-kubectl | sort -u`, step.version)
+			h.Await(t, standbyMatchesPackageScript)
 		}
 		bed.AwaitNoWarnings(t)
 		check("after " + step.command)
@@ -76,6 +77,15 @@ func TestUpgrade_RunsMixedAndRollsBack(t *testing.T) {
 		operator.AwaitEqual(t, "kubectl exec "+pod+" -- cat /scratch/name", pod)
 	}
 }
+
+// standbyMatchesPackageScript checks that the standby runs and the tables are protected exactly if the installed noded has a
+// standby. A noded without one could not change a protected table.
+const standbyMatchesPackageScript = `
+has() { "$@" >/dev/null 2>&1 && echo yes || echo no; }
+table=$(nft list table ip tripod_net)
+want=$(has systemctl cat noded-standby)
+test $(has systemctl is-active noded-standby) = $want
+test $(echo "$table" | has grep 'flags owner') = $want`
 
 // startEmptyDirPod starts a pod on the host, and writes the pod's name to /scratch/name in an emptyDir.
 func startEmptyDirPod(t *testing.T, h testbed.Host, name string) {
