@@ -18,6 +18,7 @@ const (
 	again    = 2 * time.Second // after a failure to listen
 	maxConns = 1000            // TCP connections at a time: pods must not use up noded's files
 	idle     = 5 * time.Second // of a TCP connection
+	tcpGrace = time.Second     // how long a stopping server serves its open TCP connections
 )
 
 // Run answers until ctx ends. What keeps it from listening is in Healthy, and is
@@ -110,6 +111,13 @@ func (s *Server) answerOn(ctx context.Context, udp net.PacketConn, tcp net.Liste
 	left := len(servers)
 	select {
 	case <-ctx.Done():
+		// Shutdown would reset a connection whose query has not been read yet. The next server gets the later connections.
+		tcp.Close()
+		select {
+		case <-ended:
+			left--
+		case <-time.After(tcpGrace):
+		}
 	case err = <-ended:
 		left--
 	}
