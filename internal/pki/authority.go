@@ -113,7 +113,7 @@ func (a *Authority) Issue(l Leaf, now time.Time) (certPEM, keyPEM []byte, err er
 	if err != nil {
 		return nil, nil, fmt.Errorf("generate key of %q: %w", l.CommonName, err)
 	}
-	der, err := a.sign(l, key.Public(), now)
+	certPEM, err = a.IssueFor(l, key.Public(), now)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -121,7 +121,16 @@ func (a *Authority) Issue(l Leaf, now time.Time) (certPEM, keyPEM []byte, err er
 	if err != nil {
 		return nil, nil, err
 	}
-	return append(EncodeCert(der), a.Chain()...), keyPEM, nil
+	return certPEM, keyPEM, nil
+}
+
+// IssueFor is like Issue for a key that somebody else holds.
+func (a *Authority) IssueFor(l Leaf, key crypto.PublicKey, now time.Time) (certPEM []byte, err error) {
+	der, err := a.sign(l, key, now)
+	if err != nil {
+		return nil, err
+	}
+	return append(EncodeCert(der), a.Chain()...), nil
 }
 
 // Chain is what is sent behind a certificate that the authority has issued, in PEM:
