@@ -12,26 +12,27 @@ type Kind string
 
 // The kinds of entries.
 const (
-	KindElection   Kind = "election"
-	KindPeer       Kind = "peer"
-	KindNode       Kind = "node"
-	KindFencing    Kind = "fencing"
-	KindEviction   Kind = "eviction"
-	KindOOM        Kind = "oom"
-	KindUpgrade    Kind = "upgrade"
-	KindRestore    Kind = "restore"
-	KindPower      Kind = "power"
-	KindAddress    Kind = "address"
-	KindClock      Kind = "clock"
-	KindHealth     Kind = "health"
-	KindChange     Kind = "change"     // an API write by a user
-	KindAutomation Kind = "automation" // an API write by a ServiceAccount
-	KindCommand    Kind = "command"    // a request on the admin socket
+	KindElection    Kind = "election"
+	KindPeer        Kind = "peer"
+	KindNode        Kind = "node"
+	KindFencing     Kind = "fencing"
+	KindEviction    Kind = "eviction"
+	KindOOM         Kind = "oom"
+	KindUpgrade     Kind = "upgrade"
+	KindRestore     Kind = "restore"
+	KindPower       Kind = "power"
+	KindAddress     Kind = "address"
+	KindClock       Kind = "clock"
+	KindHealth      Kind = "health"
+	KindChange      Kind = "change"      // an API write by a user
+	KindAutomation  Kind = "automation"  // an API write by a ServiceAccount
+	KindCommand     Kind = "command"     // a request on the admin socket
+	KindCertificate Kind = "certificate" // a new client certificate of a user
 )
 
 var kinds = []Kind{
 	KindElection, KindPeer, KindNode, KindFencing, KindEviction, KindOOM, KindUpgrade, KindRestore,
-	KindPower, KindAddress, KindClock, KindHealth, KindChange, KindAutomation, KindCommand,
+	KindPower, KindAddress, KindClock, KindHealth, KindChange, KindAutomation, KindCommand, KindCertificate,
 }
 
 // Entry is one occurrence. Its text may come from users.

@@ -3,7 +3,7 @@
 const KIND_LABELS = {
   election: 'Election', peer: 'Peer', node: 'Node', fencing: 'Fencing', eviction: 'Eviction', oom: 'OOM kill',
   upgrade: 'Upgrade', restore: 'Restore', power: 'Power', address: 'Address', clock: 'Clock', health: 'Health',
-  change: 'User change', automation: 'Automation', command: 'Command',
+  change: 'User change', automation: 'Automation', command: 'Command', certificate: 'Certificate',
 };
 const SEVERITY_LABELS = {critical: 'Critical', warning: 'Warning', info: 'Info'};
 const LEVELS = ['critical', 'warning', 'info', 'ok'];
