@@ -21,6 +21,8 @@ import (
 const (
 	// Group is bound to the ClusterRole cluster-admin.
 	Group = "tripod:admins"
+	// SeriesGroupPrefix begins the group that names a series.
+	SeriesGroupPrefix = "tripod:admin-series:"
 	// Prefix is the store prefix to watch for changes of Key.
 	Prefix = "/tripod/admin/"
 	// Key is the store key of the current Series. It does not exist before the first revocation.
@@ -35,7 +37,7 @@ type Series struct {
 	ID string `json:"id,omitempty"`
 }
 
-func (s Series) group() string { return "tripod:admin-series:" + cmp.Or(s.ID, "initial") }
+func (s Series) group() string { return SeriesGroupPrefix + cmp.Or(s.ID, "initial") }
 
 // Groups returns the groups of an admin certificate of this series.
 func (s Series) Groups() []string { return []string{Group, s.group()} }

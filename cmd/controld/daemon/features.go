@@ -30,6 +30,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/restore/podholds"
 	"github.com/tripod-cluster/tripod/features/security/peer/adminaccess"
 	"github.com/tripod-cluster/tripod/features/security/peer/cis"
+	"github.com/tripod-cluster/tripod/features/security/peer/revocation"
 	"github.com/tripod-cluster/tripod/features/siteconfig/peer/sitesections"
 	sitednspeer "github.com/tripod-cluster/tripod/features/sitedns/peer"
 	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
@@ -51,6 +52,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		return nil, err
 	}
 	p.certs = p.newCerts()
+	ledger := p.newLedger()
 	p.encryption = newEncryption(local, p.certs, p.space.Quota)
 	p.heartbeats = heartbeats.NewRecorder()
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
@@ -123,6 +125,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		restorepeer.Feature(p.api.Client),
 		podholds.Feature(local.API, local.Log),
 		adminaccess.Feature(local),
+		revocation.Service{Peer: local, Ledger: ledger, IgnoresRevocations: upgrades.Upgrades.NodeIgnoresRevocations}.Feature(),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),
