@@ -28,7 +28,7 @@ const (
 	retryAfter = 5 * time.Minute
 )
 
-// Config says what a Schedule does. All fields but Peer, UrgentPrefix, Verify,
+// Config says what a Schedule does. All fields but Peer, UrgentPrefixes, Verify,
 // Clock, Log and Registerer are required.
 type Config struct {
 	Dir string
@@ -42,8 +42,8 @@ type Config struct {
 	Origin func() etcddb.Origin
 	// Ready tells whether the local state is worth a snapshot: it has caught up.
 	Ready func() bool
-	// UrgentPrefix covers the keys whose changes must not wait for the interval, because the loss of all peers would undo them.
-	UrgentPrefix string
+	// UrgentPrefixes cover the keys whose changes must not wait for the interval, because the loss of all peers would undo them.
+	UrgentPrefixes []string
 	// Uploads tells whether this peer copies to the destinations.
 	Uploads func() bool
 	// Verify reads the snapshot in a file as a restore would, see Verify of the package; nil
@@ -164,22 +164,20 @@ func (s *Schedule) due() bool {
 	return s.rhythm.due(now) || isUrgent && !s.rhythm.isPausing(now)
 }
 
-// lacksUrgentChange reports whether a key under UrgentPrefix is newer than all scheduled snapshots. Manual ones do not count,
+// lacksUrgentChange reports whether a key under UrgentPrefixes is newer than all scheduled snapshots. Manual ones do not count,
 // because they are not copied to the destinations.
 func (s *Schedule) lacksUrgentChange(own []snapshotapi.File) bool {
-	if s.cfg.UrgentPrefix == "" {
-		return false
-	}
 	var saved int64
 	for _, f := range own {
 		if f.Kind == snapshotapi.Auto {
 			saved = max(saved, f.Revision)
 		}
 	}
-	prefix := []byte(s.cfg.UrgentPrefix)
-	keys, err := s.cfg.Store.Range(&pb.RangeRequest{Key: prefix, RangeEnd: append(prefix, 0xff), KeysOnly: true, MinModRevision: saved + 1})
-	// The read fails only under a corruption alarm. Extra snapshots would then push out the good ones.
-	return err == nil && len(keys.Kvs) > 0
+	return slices.ContainsFunc(s.cfg.UrgentPrefixes, func(prefix string) bool {
+		keys, err := s.cfg.Store.Range(&pb.RangeRequest{Key: []byte(prefix), RangeEnd: append([]byte(prefix), 0xff), KeysOnly: true, MinModRevision: saved + 1})
+		// The read fails only under a corruption alarm. Extra snapshots would then push out the good ones.
+		return err == nil && len(keys.Kvs) > 0
+	})
 }
 
 // cluster is the one whose snapshots are taken.

@@ -39,7 +39,7 @@ func TestSchedule_UrgentChangeGetsOneEarlySnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state, always := sample(t, 1), func() bool { return true }
 		s, err := New(Config{
-			Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Settings: fixed(time.Hour, 10), Store: state, UrgentPrefix: "/revoked/",
+			Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Settings: fixed(time.Hour, 10), Store: state, UrgentPrefixes: []string{"/unused/", "/revoked/"},
 			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 1} }, Ready: always, Uploads: always,
 		})
 		if err != nil {
