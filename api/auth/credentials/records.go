@@ -18,8 +18,8 @@ const (
 	CertificatesPrefix = "/tripod/certificates/"
 	// keepExpired is how long a record outlives its certificate. It tolerates a leader whose clock is ahead.
 	keepExpired = 24 * time.Hour
-	// maxLogins bounds the records that one user can cause by logging in. Those that expire first are dropped.
-	maxLogins = 50
+	// maxPerSource bounds the records that one user or node can cause, as by logging in. Those that expire first are dropped.
+	maxPerSource = 50
 	// pruneBatch is the most deletions in one transaction.
 	pruneBatch = 100
 )
@@ -66,13 +66,13 @@ func byExpiry(a, b Certificate) int {
 
 func (l Ledger) add(ctx context.Context, record Certificate, guard records.Version) error {
 	values := map[string]any{record.key(): record}
-	if record.Source == FromLogin || record.Source == FromUse {
+	if record.Source != FromCommand {
 		earlier, err := l.CertificatesOf(record.User)
 		if err != nil {
 			return err
 		}
 		earlier = slices.DeleteFunc(earlier, func(c Certificate) bool { return c.Source != record.Source })
-		for _, c := range earlier[:max(0, len(earlier)+1-maxLogins)] {
+		for _, c := range earlier[:max(0, len(earlier)+1-maxPerSource)] {
 			values[c.key()] = nil
 		}
 	}

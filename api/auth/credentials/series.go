@@ -56,7 +56,7 @@ func (i Identity) hasAdminSeries() bool {
 
 // Check returns an error if a certificate is revoked. It reads the local replica.
 func Check(s records.Store, certificate Identity) error {
-	if err := CheckAdminGroup(s, certificate.Groups); err != nil || certificate.hasAdminSeries() {
+	if err := CheckAdminGroup(s, certificate.Groups); err != nil || certificate.hasAdminSeries() || IsReserved(certificate.User) {
 		return err
 	}
 	var latest Revocation
