@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -148,6 +149,8 @@ type Config struct {
 	// ObserveAudit gets each audit event, except those of dry-run deletions. It must not block, or keep or modify the
 	// event. It may be nil.
 	ObserveAudit func(*audit.Event)
+	// ObserveCertificate gets the accepted client certificate of each connection. It must not block. It may be nil.
+	ObserveCertificate func(*x509.Certificate)
 
 	// SecretCipher encrypts the Secrets that EncryptionConfig does not. It may be nil.
 	SecretCipher SecretCipher

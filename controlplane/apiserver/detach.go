@@ -129,11 +129,10 @@ func (d *requestDetacher) afterChain(api http.Handler) http.Handler {
 	})
 }
 
-// needsChainUntilEnd reports whether a filter may still act on the request: the audit log records its end, and the watch
-// of an administrator can be revoked.
+// needsChainUntilEnd reports whether a filter may still act on the request: the audit log records its end.
 func needsChainUntilEnd(ctx context.Context, c *genericapiserver.Config) bool {
-	u, ok := request.UserFrom(ctx)
-	return !ok || isAdmin(u) || c.AuditBackend != nil && audit.AuditContextFrom(ctx).Enabled()
+	_, ok := request.UserFrom(ctx)
+	return !ok || c.AuditBackend != nil && audit.AuditContextFrom(ctx).Enabled()
 }
 
 // detachedWatch is a watch that has left the handler chain.

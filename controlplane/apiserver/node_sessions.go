@@ -7,6 +7,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apiserver/pkg/authentication/authenticator"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/authorization/authorizer"
 	"k8s.io/apiserver/pkg/endpoints/request"
@@ -19,16 +20,17 @@ import (
 
 // directAPI serves the writes that skip the handler chain. See docs/decisions/0048-node-sessions.md.
 type directAPI struct {
-	settings   *settings
-	front      *genericapiserver.Config
-	writer     *directwrite.Writer
-	admitEvent func(ctx context.Context, client string) bool
+	settings      *settings
+	front         *genericapiserver.Config
+	authenticator authenticator.Request
+	writer        *directwrite.Writer
+	admitEvent    func(ctx context.Context, client string) bool
 }
 
 // newDirectAPI must be called after the server chain has been created.
-func (s *Server) newDirectAPI(front *genericapiserver.Config) (*directAPI, error) {
+func (s *Server) newDirectAPI(front *genericapiserver.Config, authenticate authenticator.Request) (*directAPI, error) {
 	writer, err := directwrite.New(s.generic, sharedStorage{&s.resources}, s.options.EventTTL)
-	return &directAPI{settings: s.settings, front: front, writer: writer, admitEvent: fairness.NewEventThrottle()}, err
+	return &directAPI{settings: s.settings, front: front, authenticator: authenticate, writer: writer, admitEvent: fairness.NewEventThrottle()}, err
 }
 
 // NodeSessions returns the API for the sessions of controld's node feed.
@@ -37,7 +39,7 @@ func (s *Server) NodeSessions() nodefeed.API { return s.direct }
 // sessionUser authenticates a session again. It returns nil unless the result is the user who opened the session.
 func (a *directAPI) sessionUser(session *http.Request) user.Info {
 	opener, known := request.UserFrom(session.Context())
-	response, ok, err := a.front.Authentication.Authenticator.AuthenticateRequest(session)
+	response, ok, err := a.authenticator.AuthenticateRequest(session)
 	if !known || !ok || err != nil || response.User.GetName() != opener.GetName() {
 		return nil
 	}
@@ -86,7 +88,7 @@ func (a *directAPI) wrapLoopback(next http.RoundTripper) http.RoundTripper {
 	return nodefeed.WriteTransport{Next: next, Send: func(r *http.Request, w nodefeed.Write) (nodefeed.WriteResult, error) {
 		if w.Kind == nodefeed.CreateEvent {
 			// The authenticator removes the token, which a declined request still needs.
-			if response, ok, err := a.front.Authentication.Authenticator.AuthenticateRequest(r.Clone(r.Context())); ok && err == nil {
+			if response, ok, err := a.authenticator.AuthenticateRequest(r.Clone(r.Context())); ok && err == nil {
 				return a.store(r.Context(), response.User, r.UserAgent(), w), nil
 			}
 		}

@@ -41,23 +41,24 @@ import (
 
 // Server is the Kubernetes API of one peer.
 type Server struct {
-	settings   *settings
-	options    options.CompletedOptions
-	generic    *genericapiserver.Config
-	backend    *storage.Backend
-	front      *aggregatorapiserver.APIAggregator
-	loopback   *loopback
-	internal   internalUsers
-	alike      intern.Objects
-	resources  builtInResources
-	gate       *startupGate
-	direct     *directAPI
-	sessions   *watchSessions
-	toNodes    nodestream.Transports
-	endStreams context.CancelFunc
-	ready      chan struct{} // closed when the start-up hooks have been started
-	wasReady   atomic.Bool   // the last result of Ready
-	once       sync.Once
+	settings    *settings
+	options     options.CompletedOptions
+	generic     *genericapiserver.Config
+	backend     *storage.Backend
+	front       *aggregatorapiserver.APIAggregator
+	loopback    *loopback
+	internal    internalUsers
+	alike       intern.Objects
+	resources   builtInResources
+	gate        *startupGate
+	direct      *directAPI
+	sessions    *watchSessions
+	revocations revocations
+	toNodes     nodestream.Transports
+	endStreams  context.CancelFunc
+	ready       chan struct{} // closed when the start-up hooks have been started
+	wasReady    atomic.Bool   // the last result of Ready
+	once        sync.Once
 
 	anonymousPaths []string
 }
@@ -122,8 +123,7 @@ func (s *Server) build() error {
 	if err := authenticatePeers(front, s.settings.PKI); err != nil {
 		return err
 	}
-	rejectRevokedAdmins(front, config.KubeAPIs.ControlPlane.Generic, s.settings.Store)
-	front.Authentication.Authenticator = rejectRevokedNodes(front.Authentication.Authenticator, s.settings.Store)
+	s.revocations = rejectRevoked(front, config.KubeAPIs.ControlPlane.Generic, s.settings)
 	usage := newMetricsAPI(config)
 	if err := s.limitRequests(config); err != nil { // This precedes every filter that reads a body.
 		return err
@@ -152,7 +152,8 @@ func (s *Server) build() error {
 		return err
 	}
 	// Complete has put the loopback authenticator first, and its requests need the stack too.
-	front.Authentication.Authenticator = withGrownStack(front.Authentication.Authenticator)
+	authenticate := withGrownStack(front.Authentication.Authenticator)
+	front.Authentication.Authenticator = explainRevocations(authenticate)
 	if s.front, err = app.CreateServerChain(chain); err != nil {
 		return err
 	}
@@ -170,7 +171,7 @@ func (s *Server) build() error {
 	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
 		return fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}
-	if s.direct, err = s.newDirectAPI(front); err != nil {
+	if s.direct, err = s.newDirectAPI(front, authenticate); err != nil {
 		return err
 	}
 	if err := openapidocs.Install(kube.Handler.NonGoRestfulMux, kube.Handler.GoRestfulContainer.RegisteredWebServices(), s.generic.OpenAPIConfig, s.generic.OpenAPIV3Config); err != nil {
@@ -329,6 +330,7 @@ func (s *Server) run(ctx context.Context) error {
 	wg.Go(func() { s.backend.Run(background, max(s.settings.Compaction, 0)) })
 	wg.Go(func() { followFiles(background, s.settings) })
 	wg.Go(func() { s.gate.run(background) })
+	wg.Go(func() { s.revocations.closeConnections(background) })
 	defer wg.Wait()
 	defer stop()
 	s.loopback.Serve(background, s.front.GenericAPIServer.Handler)

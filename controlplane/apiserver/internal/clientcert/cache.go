@@ -2,7 +2,7 @@
 // against the front proxy's CA and then the clients' CA, which takes a quarter of the CPU time of a small write.
 //
 // A result is dropped as soon as the trusted CAs change, or the certificate, an intermediate or a CA expires. Revocations
-// must be checked outside the cache.
+// must be checked outside the cache, and Connections finds the connections that they affect.
 package clientcert
 
 import (
