@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -23,7 +24,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
-	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 var signers = map[string]bool{
@@ -139,16 +139,19 @@ func (c *controller) approveClient(ctx context.Context, csr *certv1.CertificateS
 	}
 	// A live node of the name would be impersonated. Read past the cache.
 	node, err := c.client.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err):
-	case err != nil:
+	if apierrors.IsNotFound(err) {
+		node = nil
+	} else if err != nil {
 		return 0, fmt.Errorf("look up node %s: %w", name, err)
-	case kubenode.IsReady(node):
-		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "NodeNameTaken",
-			fmt.Sprintf("Node %s is in the cluster and ready. Join under another name, or stop that node and delete it first (kubectl delete node %s). One that has just been stopped counts as ready for a minute.", name, name))
 	}
-	if err := c.controlPlane.checkNodeName(csr, name); err != nil {
-		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "NameOfAPeer", err.Error())
+	var history NodeHistory
+	if ledger := c.controlPlane.Ledger; ledger != nil {
+		if history, err = ledger.NodeHistory(ctx, name); err != nil {
+			return 0, fmt.Errorf("look up the certificates of node %s: %w", name, err)
+		}
+	}
+	if reason, message := c.controlPlane.refuseNodeName(csr, name, node, history); reason != "" {
+		return 0, c.decide(ctx, csr, certv1.CertificateDenied, reason, message)
 	}
 	return 0, c.decide(ctx, csr, certv1.CertificateApproved, "AutoApproved", "The requestor is authorized to create node client certificates.")
 }
@@ -272,7 +275,10 @@ func (c *controller) sign(ctx context.Context, csr *certv1.CertificateSigningReq
 	if claimed != "" {
 		return c.fail(ctx, csr, fmt.Errorf("the certificate would be valid for %s, which is reserved for the API server: request one without that name or address", claimed))
 	}
-	pem, err := c.authority.sign(req, csr.Spec.Usages, c.authority.lifetime(csr.Spec.ExpirationSeconds), c.clock.Now())
+	pem, err := c.issue(ctx, csr, req)
+	if errors.Is(err, ErrRefused) {
+		return c.fail(ctx, csr, err)
+	}
 	if err != nil {
 		return fmt.Errorf("certificate request %s: %w", csr.Name, err)
 	}

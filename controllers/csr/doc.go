@@ -8,7 +8,8 @@
 //   - a node's first client certificate (system:node:NAME in system:nodes), from
 //     a requestor that may create certificatesigningrequests/nodeclient, such as
 //     a join token, unless a node of that name is alive, or the name is a peer's
-//     and the request came from another host;
+//     and the request came from another host. The name of another host's Node, or
+//     of a removed node, needs a token that was made for it;
 //   - a node's next client certificate, from that node itself, if it may create
 //     certificatesigningrequests/selfnodeclient;
 //   - a node's serving certificate, from that node itself, for names and
@@ -17,5 +18,6 @@
 //
 // It signs for kubernetes.io/kube-apiserver-client-kubelet,
 // kubernetes.io/kubelet-serving and kubernetes.io/kube-apiserver-client; the
-// last is approved by people only.
+// last is approved by people only. The Ledger records each client certificate, and
+// refuses a request that a revoked certificate has made.
 package csr

@@ -28,6 +28,8 @@ type ControlPlane struct {
 	APINames func() ([]string, error)
 	// ProtectAPINames makes the signer refuse a certificate for a name of the API even if an administrator approved it.
 	ProtectAPINames bool
+	// Ledger may be nil, in which case no certificate is recorded.
+	Ledger Ledger
 }
 
 // Peer is one host of the control plane.

@@ -79,7 +79,7 @@ func (r *Runner) newControllerManager(factory informers.SharedInformerFactory, m
 		return nil, err
 	}
 	controlPlane := r.apiServerNamesAndIPs(nets.Services)
-	controlPlane.ProtectAPINames = api.Hardened()
+	controlPlane.ProtectAPINames, controlPlane.Ledger = api.Hardened(), CSRLedger{r.Ledger}
 	return controllers.New(controllers.Config{
 		RestConfig: limited, Informers: factory, QuotaUsage: usage, SignAccountToken: sign, TrustsAccountKey: trusts, PolicyCheck: check,
 		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDRs: nets.Pods, AddPodCIDR: api.AddPodCIDR,

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/restoreclaim"
 	"github.com/tripod-cluster/tripod/controllers"
@@ -43,6 +44,8 @@ type Runner struct {
 	Raft     Raft
 	API      *localapi.Handle
 	Metrics  *Metrics
+	// Ledger records the client certificates that the CSR controller signs.
+	Ledger credentials.Ledger
 	// NewTasks creates the tasks that run beside the controllers and the scheduler. It is called once per term.
 	NewTasks func() []*Task
 	// CAChanged returns a channel that is closed after the next change of this peer's CAs.
