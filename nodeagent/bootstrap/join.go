@@ -33,6 +33,8 @@ import (
 // newToken is what to do about a token that does not work.
 const newToken = "get a new one with `controld token --role node` on a peer"
 
+var errCertificateRefused = errors.New("the cluster does not accept this host's certificate")
+
 // approvalTimeout bounds the wait for the first certificate.
 const approvalTimeout = 2 * time.Minute
 
@@ -600,6 +602,9 @@ func (j *joiner) start(ctx context.Context) error {
 			}
 			return false, "not registered yet", nil
 		}
+		if apierrors.IsUnauthorized(err) && !j.fresh {
+			return false, "", errCertificateRefused
+		}
 		if err != nil {
 			return false, err.Error(), nil
 		}
@@ -609,6 +614,9 @@ func (j *joiner) start(ctx context.Context) error {
 		}
 		return usability.observe(n, r.Problem)
 	})
+	if errors.Is(err, errCertificateRefused) {
+		return fmt.Errorf("%w: if the node was removed, run `noded join --force` with a token from `controld token --node-name %s`", err, j.NodeName)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: see `journalctl -u noded -n 30` and `noded status`; the host has joined, so run the same command again to continue", err)
 	}

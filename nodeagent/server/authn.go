@@ -30,6 +30,8 @@ type user struct {
 	UID    string
 	Groups []string
 	Extra  map[string][]string
+	// recheck is the result of recheckInterval for a client certificate, and otherwise 0.
+	recheck time.Duration
 }
 
 type authenticator struct {
@@ -87,7 +89,13 @@ func (a *authenticator) certificate(chain []*x509.Certificate) (*user, error) {
 	if chain[0].Subject.CommonName == "" {
 		return nil, errors.New("client certificate has no common name")
 	}
-	return &user{Name: chain[0].Subject.CommonName, Groups: append(append([]string{}, chain[0].Subject.Organization...), "system:authenticated")}, nil
+	subject := chain[0].Subject
+	return &user{
+		Name: subject.CommonName, Groups: append(append([]string{}, subject.Organization...), "system:authenticated"),
+		// By this value, which kubelet sends too, the API server knows that a revocation of the name applies.
+		Extra:   map[string][]string{credentialIDKey: {fmt.Sprintf("X509SHA256=%x", sha256.Sum256(chain[0].Raw))}},
+		recheck: recheckInterval(subject.CommonName, subject.Organization),
+	}, nil
 }
 
 func (a *authenticator) token(ctx context.Context, t, remoteAddr string) (*user, error) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/singleflight"
 	authorizationv1 "k8s.io/api/authorization/v1"
@@ -16,13 +17,19 @@ import (
 type authorizer struct {
 	client kubernetes.Interface
 	node   string
-	cache  *ttlCache[string, bool]
+	cache  *ttlCache[string, answer]
 
 	pending singleflight.Group // Equal questions share one review.
 }
 
+// answer is the result of a review that began at asked.
+type answer struct {
+	allowed bool
+	asked   time.Time
+}
+
 func newAuthorizer(client kubernetes.Interface, node string) *authorizer {
-	return &authorizer{client: client, node: node, cache: newTTLCache[string, bool](8192)}
+	return &authorizer{client: client, node: node, cache: newTTLCache[string, answer](8192)}
 }
 
 // subresources of nodes that permit a path, any of them: the fine-grained one
@@ -93,24 +100,37 @@ func (a *authorizer) ask(ctx context.Context, u *user, verb, sub string) (bool, 
 	if err != nil {
 		return false, err
 	}
-	if ok, found := a.cache.get(string(key)); found {
-		return ok, nil
+	known, found := a.cache.get(string(key))
+	if found && (!known.allowed || u.recheck == 0 || time.Since(known.asked) < u.recheck) {
+		return known.allowed, nil
 	}
-	ok, err, _ := a.pending.Do(string(key), func() (any, error) { return a.review(context.WithoutCancel(ctx), spec, string(key)) })
-	return ok.(bool), err
+	var patience <-chan time.Time
+	if found { // An approval outlasts an outage of the API.
+		patience = time.After(recheckWait)
+	}
+	select {
+	case result := <-a.pending.DoChan(string(key), func() (any, error) { return a.review(context.WithoutCancel(ctx), spec, string(key)) }):
+		if result.Err != nil && found {
+			return true, nil
+		}
+		return result.Val.(bool), result.Err
+	case <-patience:
+		return true, nil
+	}
 }
 
 func (a *authorizer) review(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec, key string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, reviewLimit)
 	defer cancel()
+	asked := time.Now()
 	res, err := a.client.AuthorizationV1().SubjectAccessReviews().Create(ctx, &authorizationv1.SubjectAccessReview{Spec: spec}, metav1.CreateOptions{})
 	if err != nil {
 		return false, fmt.Errorf("subject access review: %w", err)
 	}
 	if res.Status.Allowed {
-		a.cache.put(key, true, allowedTTL)
+		a.cache.put(key, answer{true, asked}, allowedTTL)
 	} else {
-		a.cache.put(key, false, deniedTTL)
+		a.cache.put(key, answer{false, asked}, deniedTTL)
 	}
 	return res.Status.Allowed, nil
 }

@@ -185,6 +185,11 @@ func (s *Server) Handler() http.Handler {
 			http.Error(w, reason, http.StatusForbidden)
 			return
 		}
+		if user.recheck != 0 {
+			ctx, cancel := context.WithCancel(r.Context())
+			defer cancel()
+			go s.closeWhenDenied(ctx, user, r.Clone(ctx))
+		}
 		s.mux.ServeHTTP(w, r)
 	})
 }
@@ -220,6 +225,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	s.cleanUpCheckpoints(ctx)
 	srv := &http.Server{
 		Handler:           s.Handler(),
+		ConnContext:       withConn,
 		ReadHeaderTimeout: 30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
