@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
@@ -41,7 +42,8 @@ const peerTokensPrefix = "/tripod/peer-tokens/"
 var keyRules = []keyRule{
 	{admincredential.Prefix, preferCurrent, "revocations of admin kubeconfigs"},
 	{"/tripod/revoked-signing-keys/", preferCurrent, "revocations of signing keys"},
-	{"/tripod/revoked-nodes/", preferCurrent, "revocations of replaced nodes"},
+	{credentials.RevocationsPrefix, preferCurrent, "revocations of users and nodes"},
+	{credentials.CertificatesPrefix, preferCurrent, "records of client certificates"},
 	{"/registry/secrets/kube-system/bootstrap-token-", onlyCurrent, "join tokens"},
 	{peerTokensPrefix, onlyCurrent, "join tokens"},
 	{"/tripod/preshared-tokens/", preferCurrent, "join tokens"},
