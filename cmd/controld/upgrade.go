@@ -139,6 +139,7 @@ starting with the host that was upgraded last.`,
 			return confirmAndWatchUpgrade(c, upgrade.CommandRoute, request, "This reinstalls the earlier packages, one host at a time.")
 		},
 	})
+	c.Flags().BoolVar(&request.AcceptRevoked, "accept-revoked", false, "roll back even if the earlier release accepts certificates that were revoked")
 	c.Flags().StringSliceVar(&request.Skip, "skip", nil, "comma-separated names of nodes to leave unchanged")
 	cli.CompleteFlag(c, "skip", completeNodes)
 	return c

@@ -54,4 +54,6 @@ type ProgressQuery struct {
 type CommandRequest struct {
 	Command string   `path:"word"`
 	Skip    []string `query:"skip"`
+	// AcceptRevoked allows a rollback to a release that accepts revoked certificates.
+	AcceptRevoked bool `query:"acceptRevoked"`
 }

@@ -88,6 +88,11 @@ func (s *Server) upgradeRoutes() []hostapi.Handler {
 			return upgrade.CompactProgress{Plan: plan}, err
 		}),
 		hostapi.Handle(upgrade.CommandRoute, func(ctx context.Context, q upgrade.CommandRequest) (upgrade.CompactProgress, error) {
+			if q.Command == "back" && !q.AcceptRevoked {
+				if err := s.Upgrades.RefuseUndoingRevocations(ctx); err != nil {
+					return upgrade.CompactProgress{}, err
+				}
+			}
 			plan, err := s.Upgrades.Command(ctx, q.Command, q.Skip)
 			return upgrade.CompactProgress{Plan: plan}, err
 		}),
