@@ -148,6 +148,8 @@ type Volume struct {
 type Progress struct {
 	// Retired means that the lost host has left the cluster, so that the new one can join.
 	Retired bool `json:"retired,omitempty"`
+	// NodeRevoked keeps a later pass from revoking the certificates of a successor with the same name.
+	NodeRevoked bool `json:"nodeRevoked,omitempty"`
 	// NodeUID identifies the Node that has got the labels and taints.
 	NodeUID         types.UID `json:"nodeUID,omitempty"`
 	PeerJoined      bool      `json:"peerJoined,omitempty"`

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -13,15 +12,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/api/auth/noderevocation"
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/controllers/diskprovisioner"
 	"github.com/tripod-cluster/tripod/features/replacement"
+	"github.com/tripod-cluster/tripod/features/security/peer/revocation"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
-
-// clockMargin lets a leader whose clock is behind issue the new host's certificate. The lost host has been silent for longer.
-const clockMargin = 20 * time.Second
 
 // cluster reads and changes the Kubernetes objects of a replacement, without a cache.
 type cluster struct {
@@ -90,11 +87,7 @@ func (p *pass) observeHost(ctx context.Context) (o replacement.HostState, _ erro
 	if r.Node == nil {
 		return o, nil
 	}
-	var revocation noderevocation.Revocation
-	if _, err := p.Records.Get(noderevocation.Prefix+r.Node.Name, &revocation); err != nil {
-		return o, err
-	}
-	o.NodeRevoked = !revocation.IssuedBefore.Before(r.Started.Add(-clockMargin))
+	o.NodeRevoked = r.Progress.NodeRevoked
 	old, err := orNil(p.cluster.client.CoreV1().Nodes().Get(ctx, r.Node.Name, metav1.GetOptions{}))
 	if err != nil {
 		return o, err
@@ -109,25 +102,18 @@ func (p *pass) observeHost(ctx context.Context) (o replacement.HostState, _ erro
 	return o, err
 }
 
-// revocationTime returns the time before which the lost node has got its certificates. It may have returned and renewed
-// one since the start. Once its Node is gone, a later certificate may be the new host's.
-func revocationTime(started, now time.Time, o replacement.HostState) time.Time {
-	if o.OldNodeExists && now.After(started) {
-		return now.Add(-clockMargin)
-	}
-	return started.Add(-clockMargin)
-}
-
 func (p *pass) changeHost(ctx context.Context, action replacement.Action, o replacement.HostState) error {
 	r := p.record.Replacement
 	switch action {
 	case replacement.RemovePeer:
 		return p.RemovePeer(ctx, r.Peer.ID)
 	case replacement.RevokeNode:
-		revocation := noderevocation.Revocation{Format: noderevocation.Format, IssuedBefore: revocationTime(r.Started, time.Now(), o)}
-		return p.Records.Write(ctx, map[string]any{noderevocation.Prefix + r.Node.Name: revocation})
+		if err := p.Ledger.Revoke(ctx, credentials.NodePrefix+r.Node.Name); err != nil {
+			return err
+		}
+		return p.update(ctx, func(stored *replacement.Replacement) { stored.Progress.NodeRevoked = true })
 	case replacement.DeleteNode:
-		return p.cluster.deleteNode(ctx, *r.Node)
+		return revocation.DeleteNode(ctx, p.cluster.client, r.Node.Name, r.Node.UID)
 	case replacement.PrepareNode:
 		uid, err := p.cluster.prepareNode(ctx, r)
 		if err != nil {
@@ -139,22 +125,6 @@ func (p *pass) changeHost(ctx context.Context, action replacement.Action, o repl
 	default:
 		return fmt.Errorf("the action %d does not apply to a host", action)
 	}
-}
-
-// deleteNode also deletes the pods. The pod garbage collector would not, because a Node of that name exists again at once.
-func (c cluster) deleteNode(ctx context.Context, node replacement.Node) error {
-	pods, err := c.client.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node.Name})
-	if err != nil {
-		return err
-	}
-	for _, pod := range pods.Items {
-		options := byUID(pod.UID)
-		options.GracePeriodSeconds = new(int64(0))
-		if err := ignoreNotFound(c.client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, options)); err != nil {
-			return err
-		}
-	}
-	return ignoreNotFound(c.client.CoreV1().Nodes().Delete(ctx, node.Name, byUID(node.UID)))
 }
 
 // prepareNode creates the new Node, or adds the labels and taints that an existing one lacks.

@@ -123,21 +123,6 @@ func TestRenewBackup_TakesAnOlderCopyOnlyAfterAConfirmation(t *testing.T) {
 	}
 }
 
-func TestRevocationTime_CoversARenewalAfterTheStart(t *testing.T) {
-	started, oldNode := time.Unix(1e9, 0), replacement.HostState{OldNodeExists: true}
-	renewed, now := started.Add(time.Hour), started.Add(2*time.Hour)
-	if got := revocationTime(started, now, oldNode); !got.After(renewed) || !got.Before(now) {
-		t.Errorf("got %v, want a time between %v and %v", got, renewed, now)
-	}
-	want := started.Add(-clockMargin)
-	if got := revocationTime(started, now, replacement.HostState{}); !got.Equal(want) {
-		t.Errorf("without the old Node: got %v, want %v", got, want)
-	}
-	if got := revocationTime(started, started.Add(-time.Hour), oldNode); !got.Equal(want) {
-		t.Errorf("on a leader whose clock is behind: got %v, want %v", got, want)
-	}
-}
-
 func TestStorageSection_LeavesOutTheOtherKeys(t *testing.T) {
 	for file, want := range map[string]string{
 		"password: secret\nstorage: {pools: [{name: fast}]}\n": "storage:\n  pools:\n  - name: fast\n",

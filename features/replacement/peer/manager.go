@@ -13,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/cephapi"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
@@ -56,6 +57,7 @@ type Manager struct {
 	Ceph     Ceph
 	Backups  *access.Manager
 	Restores Restores
+	Ledger   credentials.Ledger
 	// RemovePeer removes a peer by its ID, unless the quorum or the supply needs it. It obeys hostapi.IsDryRun.
 	RemovePeer func(ctx context.Context, id string) error
 }
