@@ -509,7 +509,7 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	case id.Alone:
 		fmt.Fprintf(out, "Inspect it with kubectl --kubeconfig %s. `controld reset --yes` ends the test restore.\n", peer.AdminKubeconfig)
 	case len(n.Expected) == 0:
-		fmt.Fprintln(out, "No other peer is known. To add peers, run `controld join --reset` on their hosts with a token from this peer.")
+		fmt.Fprintln(out, "No other peer is known. To add peers, run `controld join --reset` on their hosts, each with a token from `controld token --role peer`.")
 	default:
 		fmt.Fprintln(out, "`controld status` shows the peers. Remove a host that will not come back with `controld member remove`.")
 	}

@@ -38,8 +38,10 @@ type TokenRequest struct {
 	TTL  time.Duration `json:"ttl"`
 	// SkipApt leaves TokenResponse.Apt empty. For a peer token, that saves the node token which the line would carry.
 	SkipApt bool `json:"skipApt,omitempty"`
-	// SingleUse limits a peer token to the first host that joins with it. The cluster must be hardened.
+	// SingleUse makes the request fail unless the token works once, as every peer token of a hardened cluster does.
 	SingleUse bool `json:"singleUse,omitempty"`
+	// NodeName limits a node token to one name, which may be that of a removed node or of one that is not Ready.
+	NodeName string `json:"nodeName,omitempty"`
 }
 
 // TokenResponse carries a join token: a secret.
@@ -49,7 +51,7 @@ type TokenResponse struct {
 	Expires time.Time `json:"expires"`
 	// Apt is the command that sets a new host's apt up, with a node token whatever the role; "": the supply has no packages.
 	Apt string `json:"apt,omitempty"`
-	// SingleUse confirms TokenRequest.SingleUse. The command of 0.2.0 reads it.
+	// SingleUse is set if only the first host can join with the token.
 	SingleUse bool `json:"singleUse,omitempty"`
 }
 
@@ -104,6 +106,8 @@ type TokenInfo struct {
 	SingleUse bool      `json:"singleUse"`
 	// Used is set once a host has used a single-use token.
 	Used bool `json:"used"`
+	// NodeName is set if the token is made for one node name.
+	NodeName string `json:"nodeName,omitempty"`
 }
 
 // Tokens returns the join tokens that are neither expired nor revoked, sorted by ID.

@@ -25,7 +25,7 @@ const (
 	peerTokenFormat  = 1
 )
 
-var errTokenUsed = errors.New("this single-use token has already been used: run `controld token --role peer --single-use` on a peer to create another")
+var errTokenUsed = errors.New("this peer token has already been used, and each peer needs its own: run `controld token --role peer` on a peer to create another")
 
 // peerToken is the record of a peer token in a hardened cluster.
 type peerToken struct {
@@ -35,7 +35,8 @@ type peerToken struct {
 	// PlaceholderUID is the UID of a bootstrap token Secret that has the token's ID but not its secret. Deleting that
 	// Secret revokes the token, as it does for a node token. Nobody can create another Secret with this UID.
 	PlaceholderUID types.UID `json:"placeholderUID"`
-	SingleUse      bool      `json:"singleUse,omitempty"`
+	// SingleUse is false only for a token from 0.2.0.
+	SingleUse bool `json:"singleUse,omitempty"`
 	// UsedBy is the SHA-256 hash of the join nonce of the host that has used a single-use token.
 	UsedBy string `json:"usedBy,omitempty"`
 }
@@ -58,8 +59,8 @@ func (s peerTokenStore) get(id string) (token peerToken, version records.Version
 }
 
 // add stores a token and its placeholder, and returns when it expires. It can be repeated after a failure.
-func (s peerTokenStore) add(ctx context.Context, client kubernetes.Interface, token pki.Token, ttl time.Duration, singleUse bool) (time.Time, error) {
-	record := peerToken{Format: peerTokenFormat, Secret: token.Secret, Expires: expiryAfter(ttl), SingleUse: singleUse}
+func (s peerTokenStore) add(ctx context.Context, client kubernetes.Interface, token pki.Token, ttl time.Duration) (time.Time, error) {
+	record := peerToken{Format: peerTokenFormat, Secret: token.Secret, Expires: expiryAfter(ttl), SingleUse: true}
 	placeholder, err := ensureTokenSecret(ctx, client, token, map[string]string{
 		"token-id": token.ID, "expiration": record.Expires.Format(time.RFC3339),
 		"description": "placeholder of a join token for a peer, made by controld; delete it to revoke the token",

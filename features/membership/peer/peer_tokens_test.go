@@ -80,11 +80,11 @@ func (s joinServer) must(err error) {
 	}
 }
 
-func (s joinServer) peerToken(ttl time.Duration, singleUse bool) pki.Token {
+func (s joinServer) peerToken(ttl time.Duration) pki.Token {
 	s.Helper()
 	token, err := pki.NewToken(pki.RolePeer, "")
 	s.must(err)
-	_, err = s.issuer.store(s.Context(), s.client, token, ttl, singleUse)
+	_, _, err = s.issuer.store(s.Context(), s.client, token, membershipapi.TokenRequest{TTL: ttl})
 	s.must(err)
 	return token
 }
@@ -128,10 +128,10 @@ func (s joinServer) wantJoin(token pki.Token, a joinAttempt, status int, text st
 
 func TestJoin_HardeningInvalidatesTokensInSecrets(t *testing.T) {
 	s := newJoinServer(t)
-	token := s.peerToken(time.Hour, false)
+	token := s.peerToken(time.Hour)
 	s.wantJoin(token, joinAttempt{belowFloor: true}, http.StatusBadRequest, "upgrade to 0.2.0 first")
 	s.wantJoin(token, joinAttempt{}, http.StatusOK, "")
-	if _, err := s.issuer.store(t.Context(), s.client, token, time.Hour, true); !strings.Contains(fmt.Sprint(err), "controld harden") {
+	if _, _, err := s.issuer.store(t.Context(), s.client, token, membershipapi.TokenRequest{TTL: time.Hour, SingleUse: true}); !strings.Contains(fmt.Sprint(err), "controld harden") {
 		t.Errorf("got %v for a single-use token, want a request to harden the cluster", err)
 	}
 	secretstoretest.Harden(t, s.issuer.Secrets)
@@ -141,12 +141,11 @@ func TestJoin_HardeningInvalidatesTokensInSecrets(t *testing.T) {
 
 func TestPeerToken_SecretIsNeitherInAPINorUnencrypted(t *testing.T) {
 	s := newHardenedJoinServer(t)
-	token := s.peerToken(time.Hour, false)
+	token := s.peerToken(time.Hour)
 	if keys := secretstoretest.KeysContaining(t, s.issuer.Secrets, token.Secret); keys != nil || strings.Contains(fmt.Sprint(s.secretOf(token)), token.Secret) {
 		t.Errorf("got the secret in the keys %v or in %v, want it in neither", keys, s.secretOf(token))
 	}
 	s.wantJoin(token, joinAttempt{nonce: "one"}, http.StatusOK, `"profile":"standard"`)
-	s.wantJoin(token, joinAttempt{nonce: "two"}, http.StatusOK, "")
 
 	forged, edited := pki.Token{ID: token.ID, Secret: "0123456789abcdef"}, s.secretOf(token)
 	edited.Data["token-secret"] = []byte(forged.Secret)
@@ -160,9 +159,9 @@ func TestPeerToken_SecretIsNeitherInAPINorUnencrypted(t *testing.T) {
 
 func TestPeerToken_RevocationAndExpiryAreFinal(t *testing.T) {
 	s := newHardenedJoinServer(t)
-	expired := s.peerToken(-time.Second, false)
+	expired := s.peerToken(-time.Second)
 	s.wantJoin(expired, joinAttempt{}, http.StatusForbidden, "")
-	token := s.peerToken(time.Hour, false)
+	token := s.peerToken(time.Hour)
 	if _, version, err := (peerTokenStore{s.issuer.Secrets}).get(expired.ID); err != nil || version.Revision != 0 {
 		t.Errorf("got %v (%v), want the expired record to be deleted", version, err)
 	}
@@ -176,12 +175,12 @@ func TestPeerToken_RevocationAndExpiryAreFinal(t *testing.T) {
 
 func TestPeerToken_DuplicateIDIsRefused(t *testing.T) {
 	s := newHardenedJoinServer(t)
-	token := s.peerToken(time.Hour, false)
-	_, err := s.issuer.store(t.Context(), s.client, token, time.Hour, false)
+	token := s.peerToken(time.Hour)
+	_, _, err := s.issuer.store(t.Context(), s.client, token, membershipapi.TokenRequest{TTL: time.Hour})
 	s.must(err)
 	for _, role := range []pki.Role{pki.RolePeer, pki.RoleNode} {
 		other := pki.Token{Role: role, ID: token.ID, Secret: "0123456789abcdef"}
-		if _, err := s.issuer.store(t.Context(), s.client, other, time.Hour, false); !strings.Contains(fmt.Sprint(err), "already has the ID") {
+		if _, _, err := s.issuer.store(t.Context(), s.client, other, membershipapi.TokenRequest{TTL: time.Hour}); !strings.Contains(fmt.Sprint(err), "already has the ID") {
 			t.Errorf("%s: got %v, want a refusal of the ID", other, err)
 		}
 	}
@@ -190,7 +189,7 @@ func TestPeerToken_DuplicateIDIsRefused(t *testing.T) {
 
 func TestSingleUseToken_OnlyItsHostResumes(t *testing.T) {
 	s := newHardenedJoinServer(t)
-	token := s.peerToken(time.Hour, true)
+	token := s.peerToken(time.Hour)
 	// None of these uses the token up.
 	s.wantJoin(token, joinAttempt{belowFloor: true}, http.StatusBadRequest, "too old")
 	s.wantJoin(token, joinAttempt{nonce: "other", dryRun: true, ready: true}, http.StatusOK, "")
@@ -206,7 +205,7 @@ func TestSingleUseToken_OnlyItsHostResumes(t *testing.T) {
 
 func TestSingleUseToken_OneOfConcurrentHostsWins(t *testing.T) {
 	s := newHardenedJoinServer(t)
-	token := s.peerToken(time.Hour, true)
+	token := s.peerToken(time.Hour)
 	var admitted atomic.Int32
 	var hosts sync.WaitGroup
 	for range 16 {
@@ -218,5 +217,37 @@ func TestSingleUseToken_OneOfConcurrentHostsWins(t *testing.T) {
 	}
 	if hosts.Wait(); admitted.Load() != 1 {
 		t.Errorf("got %d admitted hosts, want 1", admitted.Load())
+	}
+}
+
+// 0.2.0 has promised that such a token joins several peers.
+func TestPeerToken_ReusableOneOfAnEarlierReleaseStaysReusable(t *testing.T) {
+	s := newHardenedJoinServer(t)
+	token := s.peerToken(time.Hour)
+	record, version, err := peerTokenStore{s.issuer.Secrets}.get(token.ID)
+	s.must(err)
+	record.SingleUse = false
+	_, err = s.issuer.Secrets.Write(t.Context(), map[string]any{version.Key: record}, version)
+	s.must(err)
+	s.wantJoin(token, joinAttempt{nonce: "one"}, http.StatusOK, "")
+	s.wantJoin(token, joinAttempt{nonce: "two"}, http.StatusOK, "")
+}
+
+func TestNodeToken_IsListedWithTheNameThatItIsMadeFor(t *testing.T) {
+	s := newHardenedJoinServer(t)
+	for _, name := range []string{"", "host4", "host4.rack-1.example"} {
+		token, err := pki.NewToken(pki.RoleNode, "")
+		s.must(err)
+		_, _, err = s.issuer.store(t.Context(), s.client, token, membershipapi.TokenRequest{TTL: time.Hour, NodeName: name})
+		s.must(err)
+		secret := s.secretOf(token)
+		if info, valid := describeTokenSecret(secret, true, time.Now()); !valid || info.NodeName != name {
+			t.Errorf("got %+v and valid=%t, want a token for %q", info, valid, name)
+		}
+	}
+	for _, q := range []membershipapi.TokenRequest{{Role: pki.RolePeer, NodeName: "a"}, {Role: pki.RoleNode, NodeName: "a,system:masters"}} {
+		if checkNodeName(q) == nil {
+			t.Errorf("got no error for %+v", q)
+		}
 	}
 }

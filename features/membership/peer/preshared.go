@@ -37,7 +37,7 @@ func (i *TokenIssuer) Register(ctx context.Context, request membershipapi.Presha
 	if err != nil {
 		return false, err
 	}
-	expires, err := i.store(ctx, client, token, request.TTL, false)
+	expires, _, err := i.store(ctx, client, token, membershipapi.TokenRequest{TTL: request.TTL})
 	if err != nil {
 		return false, err
 	}

@@ -11,8 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/localapi"
@@ -28,6 +30,8 @@ const (
 	defaultTokenTTL = 24 * time.Hour
 	// tokenSecretPrefix and a token's ID form the name of its Secret.
 	tokenSecretPrefix = "bootstrap-token-"
+	// maxNodeNameLength is what fits into the group of a bootstrap token.
+	maxNodeNameLength = 250
 	// tokenWriteTimeout is how long storing a token is retried.
 	tokenWriteTimeout = 20 * time.Second
 	// tokenAuditUser is the user name under which the audit log records new join tokens.
@@ -56,6 +60,9 @@ func (i *TokenIssuer) Create(ctx context.Context, q membershipapi.TokenRequest) 
 	if err := membershipapi.CheckTokenTTL(q.TTL); err != nil {
 		return out, err
 	}
+	if err := checkNodeName(q); err != nil {
+		return out, err
+	}
 	client, err := i.auditedClient()
 	if err != nil {
 		return out, err
@@ -65,6 +72,17 @@ func (i *TokenIssuer) Create(ctx context.Context, q membershipapi.TokenRequest) 
 		return out, err
 	}
 	return i.issueToken(ctx, client, q, catalog.Packages > 0 && !q.SkipApt)
+}
+
+func checkNodeName(q membershipapi.TokenRequest) error {
+	switch {
+	case q.NodeName == "":
+	case q.Role != pki.RoleNode:
+		return errors.New("only a node token can be made for a node name")
+	case len(validation.IsDNS1123Subdomain(q.NodeName)) > 0 || len(q.NodeName) > maxNodeNameLength:
+		return fmt.Errorf("%q is not a node name: use at most %d lower-case letters, digits, hyphens and dots", q.NodeName, maxNodeNameLength)
+	}
+	return nil
 }
 
 // issueToken stores a token, and with withApt also returns the command that sets up apt on a new host.
@@ -78,10 +96,10 @@ func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interfac
 	if err != nil {
 		return out, err
 	}
-	if out.Expires, err = i.store(ctx, client, tok, q.TTL, q.SingleUse); err != nil {
+	if out.Expires, out.SingleUse, err = i.store(ctx, client, tok, q); err != nil {
 		return out, err
 	}
-	out.Word, out.SingleUse = tok.Word(), q.SingleUse
+	out.Word = tok.Word()
 	// Use this peer's own address, because no leader may be holding the virtual IP when the host joins.
 	out.Host = i.Identity.Address
 	if i.APIPort != apiserver.DefaultPort {
@@ -112,33 +130,36 @@ func (i *TokenIssuer) auditedClient() (kubernetes.Interface, error) {
 	return kubernetes.NewForConfig(i.API.Server().LoopbackConfigAs(tokenAuditUser))
 }
 
-// store makes a token valid, and returns when it expires.
-func (i *TokenIssuer) store(ctx context.Context, client kubernetes.Interface, tok pki.Token, ttl time.Duration, singleUse bool) (time.Time, error) {
-	if tok.Role != pki.RolePeer {
-		if singleUse {
-			return time.Time{}, errors.New("only a peer token can be limited to one use")
+// store makes a token valid within the limits of q.
+func (i *TokenIssuer) store(ctx context.Context, client kubernetes.Interface, tok pki.Token, q membershipapi.TokenRequest) (expires time.Time, singleUse bool, err error) {
+	if tok.Role == pki.RolePeer {
+		// A peer that lags may not know that the cluster is hardened.
+		if err := retryTokenWrite(ctx, i.Secrets.Records.ReadIndex); err != nil {
+			return expires, false, err
 		}
-		return storeToken(ctx, client, tok, ttl)
+		settings, err := i.Secrets.Settings()
+		if err != nil {
+			return expires, false, err
+		}
+		singleUse = settings.Hardened()
 	}
-	// A peer that lags may not know that the cluster is hardened.
-	if err := retryTokenWrite(ctx, i.Secrets.Records.ReadIndex); err != nil {
-		return time.Time{}, err
-	}
-	switch settings, err := i.Secrets.Settings(); {
-	case err != nil:
-		return time.Time{}, err
-	case settings.Hardened():
-		return peerTokenStore{i.Secrets}.add(ctx, client, tok, ttl, singleUse)
+	switch {
 	case singleUse:
-		return time.Time{}, errors.New("a single-use token needs a hardened cluster: run `controld harden` first")
+		expires, err = peerTokenStore{i.Secrets}.add(ctx, client, tok, q.TTL)
+	case q.SingleUse && tok.Role != pki.RolePeer:
+		err = errors.New("only a peer token can be limited to one use")
+	case q.SingleUse:
+		err = errors.New("a single-use token needs a hardened cluster: run `controld harden` first")
+	default:
+		expires, err = storeToken(ctx, client, tok, q.TTL, q.NodeName)
 	}
-	return storeToken(ctx, client, tok, ttl)
+	return expires, singleUse, err
 }
 
 func expiryAfter(ttl time.Duration) time.Time { return time.Now().Add(ttl).UTC().Truncate(time.Second) }
 
 // storeToken creates the Secret of a token, unless it exists. It fails if another token has the same ID.
-func storeToken(ctx context.Context, client kubernetes.Interface, tok pki.Token, ttl time.Duration) (expires time.Time, err error) {
+func storeToken(ctx context.Context, client kubernetes.Interface, tok pki.Token, ttl time.Duration, nodeName string) (expires time.Time, err error) {
 	expires = expiryAfter(ttl)
 	data := map[string]string{
 		"token-id": tok.ID, "token-secret": tok.Secret,
@@ -150,6 +171,9 @@ func storeToken(ctx context.Context, client kubernetes.Interface, tok pki.Token,
 	case pki.RolePeer:
 		data["auth-extra-groups"] = apiserver.GroupPeerBootstrappers
 	case pki.RoleNode:
+		if nodeName != "" {
+			data["auth-extra-groups"] = jointoken.NodeNameGroup(nodeName)
+		}
 	default:
 		return expires, fmt.Errorf("unknown role %q (known: peer, node)", tok.Role)
 	}

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -68,8 +69,9 @@ func (i *TokenIssuer) Delete(ctx context.Context, id string) error {
 
 // describeTokenSecret describes an ordinary bootstrap token. In a hardened cluster, such a token can only join nodes.
 func describeTokenSecret(secret *corev1.Secret, hardened bool, now time.Time) (info membershipapi.TokenInfo, valid bool) {
-	info = membershipapi.TokenInfo{ID: string(secret.Data["token-id"]), Role: pki.RoleNode}
-	if !hardened && slices.Contains(strings.Split(string(secret.Data["auth-extra-groups"]), ","), apiserver.GroupPeerBootstrappers) {
+	groups := strings.Split(string(secret.Data["auth-extra-groups"]), ",")
+	info = membershipapi.TokenInfo{ID: string(secret.Data["token-id"]), Role: pki.RoleNode, NodeName: jointoken.NodeNameOf(groups)}
+	if !hardened && slices.Contains(groups, apiserver.GroupPeerBootstrappers) {
 		info.Role = pki.RolePeer
 	}
 	if expiration := string(secret.Data["expiration"]); expiration != "" {
