@@ -167,6 +167,7 @@ Next steps:
      %s. They are not applied.
      The site-wide settings came with the set. Show them with: controld config
   2. Join the peers and nodes, and set the nodes' labels and taints. They inherit the site's settings.
+     Create a token for each peer with: controld token --role peer
   3. Update AddressPools and workloads that name old addresses or hosts.
   4. Follow the restore of the volumes with: controld backup status
   5. Resume backups with: controld backup init --recovery-key FILE --take-over

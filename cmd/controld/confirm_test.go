@@ -148,7 +148,7 @@ func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
 		"fencing fence": "a", "member remove": "a", "member replace": "a --with b", "networks add": "ipv6", "networks expand": "10.240.0.0/12",
 		"node power cycle": "a", "node power off": "a", "node replace": "a", "readdress": "192.0.2.1=192.0.2.2", "supply remove": "shop", "token delete": "abc123",
 		"storage connect": "192.0.2.1 --pool rbd --keyring " + keyring, "storage disk add": "a /dev/sdb", "storage disk remove": "1", "storage enable": "a b c",
-		"volume erase": "pvc-1",
+		"volume erase": "pvc-1", "kubeconfig revoke": "ann", "node remove": "a",
 	}
 	refuseInScripts := []string{"backup delete", "backup restore", "certificates retire", "fencing fence", "import", "import start", "node replace", "poweroff", "volume erase"}
 	// These commands use systemd or fixed paths, so a unit test must not run them.

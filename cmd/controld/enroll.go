@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -136,35 +137,38 @@ func confirmJoin(c *cobra.Command, o enroll.JoinOptions, reset bool) (bool, erro
 }
 
 func tokenCommand() *cobra.Command {
-	var role string
+	var role, nodeName string
 	var ttl time.Duration
 	var singleUse bool
 	c := cli.Changing(&cobra.Command{
 		Use:   "token",
 		Short: "Create a join token and print the join command",
-		Long: `Create join tokens, and print the commands that join a host as a peer or as a
-node. If the supply has packages, also print the command that configures apt on
-a new host. Keep tokens secret. -o token prints only TOKEN@HOST and needs --role,
-and -o apt prints only the apt setup command.
+		Long: `Create a join token, and print the command that joins a host with it. If the
+supply has packages, also print the command that configures apt on a new host.
+Keep tokens secret. -o token prints only TOKEN@HOST and needs --role or
+--node-name, and -o apt prints only the apt setup command.
 
-In a hardened cluster, --single-use limits a peer token to the first host that
-joins with it. That host can still resume an interrupted join.`,
+A node token joins any number of hosts under new names. To give a host the name
+of a removed node, or of another host that is not Ready, use --node-name.
+
+A peer token gives access to the CA keys, and works for one host, which can
+resume an interrupted join. Create one for each peer.`,
 		Example: `  controld token
-  controld token --role node --ttl 1h -o token
-  controld token --role peer --single-use`,
+  controld token --role peer
+  controld token --node-name host4 --ttl 1h -o token`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			output := cli.Format(c)
-			roles := []pki.Role{pki.RolePeer, pki.RoleNode}
-			if role != "" {
-				roles = []pki.Role{pki.Role(role)}
+			request := membershipapi.TokenRequest{Role: cmp.Or(pki.Role(role), pki.RoleNode), TTL: ttl, SingleUse: singleUse, NodeName: nodeName}
+			if c.Flags().Changed("node-name") && (nodeName == "" || request.Role != pki.RoleNode) {
+				return errors.New("--node-name needs a name, and is only for node tokens")
 			}
 			if singleUse && (pki.Role(role) != pki.RolePeer || output == "apt") {
 				return errors.New("--single-use is only for peer tokens: use it with --role peer, and without -o apt")
 			}
 			switch output {
 			case "apt":
-				t, err := membershipapi.NewClient(admin).Token(c.Context(), membershipapi.TokenRequest{Role: pki.RoleNode, TTL: ttl})
+				t, err := membershipapi.NewClient(admin).Token(c.Context(), membershipapi.TokenRequest{Role: pki.RoleNode, TTL: ttl, NodeName: nodeName})
 				if err == nil && t.Apt == "" {
 					err = errors.New("the supply has no packages: add a bundle with `controld supply add`")
 				}
@@ -173,30 +177,29 @@ joins with it. That host can still resume an interrupted join.`,
 				}
 				return err
 			case "token":
-				if len(roles) != 1 {
+				if role == "" && nodeName == "" {
 					return errors.New("-o token needs --role peer or --role node")
 				}
-				t, err := membershipapi.NewClient(admin).Token(c.Context(), membershipapi.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true, SingleUse: singleUse})
+				request.SkipApt = true
+				t, err := membershipapi.NewClient(admin).Token(c.Context(), request)
 				if err != nil {
 					return err
 				}
 				_, err = fmt.Fprintf(c.OutOrStdout(), "%s@%s\n", t.Word, t.Host)
 				return err
 			}
-			return printJoinCommands(c.Context(), c, roles, membershipapi.TokenRequest{TTL: ttl, SingleUse: singleUse})
+			return printJoinCommand(c.Context(), c, request)
 		},
 	})
 	c.AddCommand(tokenGenerateCommand(), tokenListCommand(), tokenDeleteCommand())
-	c.Flags().StringVar(&role, "role", "", "role of the joining host: peer or node (default: print a join command for each)")
-	c.Flags().BoolVar(&singleUse, "single-use", false, "let only one host join with the token (needs --role peer and a hardened cluster)")
+	c.Flags().StringVar(&role, "role", "", "role of the joining host: peer or node (default: node)")
+	c.Flags().StringVar(&nodeName, "node-name", "", "let a host join only under this name, even if it is that of a removed node or of one that is not Ready")
+	cli.CompleteFlag(c, "node-name", completeNodes)
+	c.Flags().BoolVar(&singleUse, "single-use", false, "fail unless the peer token works only once, as it does in every hardened cluster")
 	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is valid")
 	cli.AddOutputFlag(c, "token", "apt")
 	cli.CompleteFlag(c, "role", cli.Values("peer", "node"))
 	return c
-}
-
-func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl time.Duration) error {
-	return printJoinCommands(ctx, c, roles, membershipapi.TokenRequest{TTL: ttl})
 }
 
 // createJoinTokens creates a token with the request's limits for each role. Only the last one has the command for apt.
@@ -204,37 +207,38 @@ func createJoinTokens(ctx context.Context, roles []pki.Role, request membershipa
 	tokens := map[pki.Role]membershipapi.TokenResponse{}
 	for i, r := range roles {
 		var err error
-		request.Role, request.SkipApt = r, i != len(roles)-1
-		if tokens[r], err = membershipapi.NewClient(admin).Token(ctx, request); err != nil {
+		q := request
+		if q.Role, q.SkipApt = r, i != len(roles)-1; r == pki.RolePeer {
+			q.NodeName = ""
+		}
+		if tokens[r], err = membershipapi.NewClient(admin).Token(ctx, q); err != nil {
 			return nil, err
 		}
 	}
 	return tokens, nil
 }
 
-// printJoinCommands creates a token with the request's limits for each role, and prints the commands that use them.
-func printJoinCommands(ctx context.Context, c *cobra.Command, roles []pki.Role, request membershipapi.TokenRequest) error {
-	out := c.OutOrStdout()
-	last := len(roles) - 1 // the node token, if one is asked for
-	tokens, err := createJoinTokens(ctx, roles, request)
+// printJoinCommand creates a token, and prints the commands that use it.
+func printJoinCommand(ctx context.Context, c *cobra.Command, request membershipapi.TokenRequest) error {
+	t, err := membershipapi.NewClient(admin).Token(ctx, request)
 	if err != nil {
 		return err
 	}
-	if cli.JSON(c) {
-		return cli.Print(c, tokens, nil)
-	}
-	if apt := tokens[roles[last]].Apt; apt != "" {
-		_, _ = fmt.Fprintf(out, "To install packages from the peers on a new host, run this on it:\n\n  %s\n\n", apt) // the next write reports a failure
-	}
-	for _, r := range roles {
-		t := tokens[r]
-		program, what := "noded", "To join a host as a node, run this on it"
-		if r == pki.RolePeer {
-			program, what = "controld", "To join a host as a control-plane peer, run this on it"
+	return cli.Print(c, map[pki.Role]membershipapi.TokenResponse{request.Role: t}, func(w io.Writer) error {
+		if t.Apt != "" {
+			fmt.Fprintf(w, "To install packages from the peers on a new host, run this on it:\n\n  %s\n\n", t.Apt)
 		}
-		if _, err := fmt.Fprintf(out, "%s (valid until %s):\n\n  %s join %s@%s\n\n", what, t.Expires.Local().Format("2006-01-02 15:04"), program, t.Word, t.Host); err != nil {
-			return err
+		command, role, note := "noded join", "node", "To add a control-plane peer, run `controld token --role peer` once for each."
+		switch {
+		case request.NodeName != "":
+			command, note = "noded join --node-name "+request.NodeName, "On a host that was this node before, add --force."
+		case request.Role == pki.RolePeer && t.SingleUse:
+			command, role, note = "controld join", "control-plane peer", "The token works for one host. Create another for each further peer."
+		case request.Role == pki.RolePeer:
+			command, role, note = "controld join", "control-plane peer", "This cluster is not hardened, so the token works for any number of hosts: revoke it afterwards."
 		}
-	}
-	return nil
+		_, err := fmt.Fprintf(w, "To join a host as a %s, run this on it (valid until %s):\n\n  %s %s@%s\n\n%s\n",
+			role, t.Expires.Local().Format("2006-01-02 15:04"), command, t.Word, t.Host, note)
+		return err
+	})
 }

@@ -78,7 +78,7 @@ func initCommand(global *flags) *cobra.Command {
 		Short: "Create a new cluster on this host",
 		Long: `Run the preflight checks, create the CAs of a new cluster, start controld as its
 first peer, and write an admin kubeconfig. Then print the recovery key and the
-join commands for other hosts. With --token-file and --recovery-key-file, no
+command that joins nodes. With --token-file and --recovery-key-file, no
 secret is printed. On a host without a time source, also install chrony.
 
 With --from, validate a site file, create the cluster as it describes, and apply
@@ -196,7 +196,7 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 		if err := printRecoveryKey(w, result); err != nil || len(tokens) > 0 {
 			return err
 		}
-		return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, f.tokenTTL)
+		return printJoinCommand(ctx, c, membershipapi.TokenRequest{Role: pki.RoleNode, TTL: f.tokenTTL})
 	})
 	if err == nil && errors.Is(siteErr, sections.ErrUnverified) {
 		return cli.Exit(cli.ExitDegraded, siteErr)

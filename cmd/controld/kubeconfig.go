@@ -26,10 +26,11 @@ func kubeconfigCommand(f *flags) *cobra.Command {
 	var yes bool
 	c := cli.Exporting(&cobra.Command{
 		Use:   "kubeconfig",
-		Short: "Create or renew a kubeconfig",
+		Short: "Create, renew, list or revoke kubeconfigs",
 		Long: `Create a kubeconfig with a new client certificate, signed on this peer. Without
 --user, it is for the cluster administrator. To grant permissions to another
-user, bind RBAC roles to the user or to its groups.`,
+user, bind RBAC roles to the user or to its groups. The cluster records each
+certificate, so only the administrator's can be created without a quorum.`,
 		Example: `  controld kubeconfig --user alice --group dev --lifetime 90d -o alice.kubeconfig
   controld kubeconfig --renew alice.kubeconfig`,
 		Args: cobra.NoArgs,
@@ -42,6 +43,9 @@ user, bind RBAC roles to the user or to its groups.`,
 			if err != nil {
 				return err
 			}
+			p.UseDaemon(c.Context(), admin, func(reason error) {
+				c.PrintErrf("warning: the certificate will be recorded only when it is first used: %v\n", reason)
+			})
 			if renew != "" {
 				if user != "" || output != "" || server != "" || len(groups) > 0 || c.Flags().Changed("lifetime") {
 					return errors.New("--renew keeps the file's user, groups and lifetime: do not combine it with other flags")
@@ -67,11 +71,15 @@ user, bind RBAC roles to the user or to its groups.`,
 			if err != nil {
 				return fmt.Errorf("--lifetime: %w", err)
 			}
+			toStdout := output == "" || output == "-"
+			if err := checkNewFile(output); err != nil && !toStdout { // A certificate that nobody gets would still be listed.
+				return err
+			}
 			k, err := p.New(user, splitGroups(groups), valid, time.Now())
 			if err != nil {
 				return err
 			}
-			if output == "" || output == "-" {
+			if toStdout {
 				_, err = c.OutOrStdout().Write(k)
 				return err
 			}
@@ -85,7 +93,7 @@ user, bind RBAC roles to the user or to its groups.`,
 	c.Flags().StringVar(&renew, "renew", "", "renew this cluster's certificates in the given kubeconfig, in place, if they are due")
 	c.Flags().StringVar(&server, "server", "", "name or address from the API certificate to connect to, as HOST, HOST:PORT or a URL (default: the virtual IP, or this peer)")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "with --renew, also renew a certificate that has expired, is from a retired CA, or is in system:masters and from an older CA")
-	c.AddCommand(revokeAdminCommand(f))
+	c.AddCommand(kubeconfigListCommand(), revokeUserCommand(f), revokeAdminCommand(f))
 	return c
 }
 
@@ -105,6 +113,13 @@ func splitGroups(given []string) (groups []string) {
 
 // writeKubeconfig creates the file at path. It fails if the file exists or its directory does not.
 func writeKubeconfig(path string, k []byte) error {
+	if err := checkNewFile(path); err != nil {
+		return err
+	}
+	return atomicfile.Write(path, bytes.NewReader(k), 0o600)
+}
+
+func checkNewFile(path string) error {
 	if _, err := os.Lstat(path); err == nil {
 		return fmt.Errorf("%s exists, and could hold other clusters too: name another file, or renew the certificates in it with --renew", path)
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -113,7 +128,7 @@ func writeKubeconfig(path string, k []byte) error {
 	if dir := filepath.Dir(path); !isDirectory(dir) {
 		return fmt.Errorf("write %s: there is no directory %s", path, dir)
 	}
-	return atomicfile.Write(path, bytes.NewReader(k), 0o600)
+	return nil
 }
 
 func isDirectory(path string) bool {

@@ -51,7 +51,7 @@ of the off command. For a host that hangs, add --hard and --force.`),
 		powerStatusCommand(),
 	)
 	c := &cobra.Command{Use: "node", Short: "Manage the hosts of nodes", Example: "  controld node power status host4"}
-	c.AddCommand(power, nodeReplaceCommand())
+	c.AddCommand(power, nodeRemoveCommand(), nodeReplaceCommand())
 	return c
 }
 

@@ -150,7 +150,7 @@ func newHostCommands(ctx context.Context, r replacement.Replacement) ([]string, 
 	if len(roles) == 0 || !r.Progress.Retired || r.Progress.Cancelled {
 		return []string{}, nil
 	}
-	tokens, err := createJoinTokens(ctx, roles, membershipapi.TokenRequest{})
+	tokens, err := createJoinTokens(ctx, roles, membershipapi.TokenRequest{NodeName: r.NewName})
 	if err != nil {
 		return nil, err
 	}

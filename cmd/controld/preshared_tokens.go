@@ -18,7 +18,8 @@ func tokenGenerateCommand() *cobra.Command {
 		Use:   "generate --role peer|node",
 		Short: "Generate a pre-shared join token without a cluster",
 		Long: "Print a random join token. This needs neither a cluster nor root. The token\n" +
-			"becomes valid when you pass it to `controld init --token-file`.",
+			"becomes valid when you pass it to `controld init --token-file`. A peer token\n" +
+			"works for one host, so generate one for each peer.",
 		Example:           "  controld token generate --role node",
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.NoArgs,

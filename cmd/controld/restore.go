@@ -35,21 +35,20 @@ type clusterRestoreResult struct {
 	Alone  bool   `json:"alone,omitempty"`
 	// Incomplete reports that the cluster runs, but that a protective step of the restore has failed.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// Tokens are created after a restore with the recovery key, whose other hosts may be new too.
+	// Tokens has a node token after a restore with the recovery key, whose other hosts may be new too.
 	Tokens map[pki.Role]membershipapi.TokenResponse `json:"tokens,omitempty"`
 }
 
 // printClusterRestore ends the output of a restore after which the cluster runs.
 func printClusterRestore(ctx context.Context, c *cobra.Command, result clusterRestoreResult, withTokens bool) (err error) {
-	roles := []pki.Role{pki.RolePeer, pki.RoleNode}
 	switch {
 	case withTokens && cli.JSON(c):
-		result.Tokens, err = createJoinTokens(ctx, roles, membershipapi.TokenRequest{})
+		result.Tokens, err = createJoinTokens(ctx, []pki.Role{pki.RoleNode}, membershipapi.TokenRequest{})
 	case withTokens:
-		err = printJoinLines(ctx, c, roles, 0)
+		err = printJoinCommand(ctx, c, membershipapi.TokenRequest{Role: pki.RoleNode})
 	}
 	if err != nil {
-		return fmt.Errorf("the cluster is restored, but its join tokens could not be created: %w: run `controld token`", err)
+		return fmt.Errorf("the cluster is restored, but its join token could not be created: %w: run `controld token`", err)
 	}
 	if err := cli.Print(c, result, nil); err != nil {
 		return err

@@ -30,7 +30,6 @@ func restoredDaemon(w http.ResponseWriter, r *http.Request) {
 // The restore itself needs root and systemd, so these cases begin where it has succeeded.
 func TestClusterRestore_PrintsOnlyItsResultAsJSON(t *testing.T) {
 	tokens := map[pki.Role]membershipapi.TokenResponse{
-		pki.RolePeer: {Word: "peer", Host: "192.0.2.1"},
 		pki.RoleNode: {Word: "node", Host: "192.0.2.1"},
 	}
 	const snapshot, set = "cluster.db", "20270105-120000"

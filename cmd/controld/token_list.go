@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 )
@@ -29,7 +31,7 @@ func tokenListCommand() *cobra.Command {
 }
 
 func printTokens(w io.Writer, tokens []membershipapi.TokenInfo) error {
-	table := cli.NewTable(w, "ID", "ROLE", "USES LEFT", "EXPIRES")
+	table := cli.NewTable(w, "ID", "ROLE", "USES LEFT", "EXPIRES", "NODE")
 	for _, token := range tokens {
 		uses, expires := "unlimited", "never"
 		if token.Used {
@@ -40,7 +42,7 @@ func printTokens(w io.Writer, tokens []membershipapi.TokenInfo) error {
 		if !token.Expires.IsZero() {
 			expires = token.Expires.Local().Format("2006-01-02 15:04")
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", token.ID, token.Role, uses, expires)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", token.ID, token.Role, uses, expires, cmp.Or(health.Printable(token.NodeName), "-"))
 	}
 	return table.Flush()
 }

@@ -10,6 +10,6 @@ var (
 	})
 	RevokeRoute = hostapi.Define[hostapi.None, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/admin-series/revoke", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Revoked admin certificates", DryRun: true,
+		Timeline: hostapi.NotRecorded, DryRun: true,
 	})
 )

@@ -87,6 +87,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		ObserveHeartbeat: p.heartbeats.Record, ObserveLatency: p.timeline.APILatency.Observe, ObserveAudit: p.timeline.ObserveAudit,
 	}
 	conf.PreinstalledCRDs = map[string]apiserver.ReplacePolicy{clusternetworkpolicy.DefinitionName: clusternetworkpolicy.Replaces}
+	conf.ObserveCertificate = p.seenCertificates.Observe
 	conf.CheckServed = p.guard.Memory.CheckServed
 	p.mountRoutes(ctx, &conf)
 	if conf.Also, err = p.vip.Listen(); err != nil {

@@ -21,7 +21,7 @@ import (
 )
 
 // errMemberAddUnsupported rejects MemberAdd requests of the etcd API, because a new peer needs certificates first.
-var errMemberAddUnsupported = status.Error(codes.Unimplemented, "etcdserver: peers are added by controld: run 'controld token' on a peer and 'controld join' on the new one")
+var errMemberAddUnsupported = status.Error(codes.Unimplemented, "etcdserver: peers are added by controld: run 'controld token --role peer' on a peer and 'controld join' on the new one")
 
 // serveEtcd serves the etcd API over gRPC and HTTP. The TCP port requires client certificates. The Unix socket, which
 // is for this process, does not. The port also serves metrics, and the server's own metrics are added to apiMetrics.

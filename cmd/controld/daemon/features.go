@@ -53,6 +53,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	}
 	p.certs = p.newCerts()
 	ledger := p.newLedger()
+	p.seenCertificates = revocation.NewObserver()
 	p.encryption = newEncryption(local, p.certs, p.space.Quota)
 	p.heartbeats = heartbeats.NewRecorder()
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
@@ -78,8 +79,9 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.leader.VolumeRestorer, p.leader.Ceph = restores, storage.Provisioner
 	holds := coordinator.NewHolds(local)
 	p.leader.KeptForBackup = holds.Keeps
+	p.leader.Ledger = ledger
 	membership := newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord)
-	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, RemovePeer: membership.Remove}
+	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, Ledger: ledger, RemovePeer: membership.Remove}
 	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
 	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
 
@@ -124,8 +126,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		sitesections.Feature(local, p.certs.Rotator.Document, peer.NewAdmin(filepath.Join(o.RuntimeDir, filepath.Base(peer.AdminSocket)))),
 		restorepeer.Feature(p.api.Client),
 		podholds.Feature(local.API, local.Log),
-		adminaccess.Feature(local),
-		revocation.Service{Peer: local, Ledger: ledger, IgnoresRevocations: upgrades.Upgrades.NodeIgnoresRevocations}.Feature(),
+		adminaccess.Feature(local, ledger),
+		revocation.Service{Peer: local, Ledger: ledger, Observer: p.seenCertificates, IgnoresRevocations: upgrades.Upgrades.NodeIgnoresRevocations}.Feature(),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),

@@ -37,6 +37,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/security/peer/certs"
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
 	"github.com/tripod-cluster/tripod/features/security/peer/hardening"
+	"github.com/tripod-cluster/tripod/features/security/peer/revocation"
 	siteconfigpeer "github.com/tripod-cluster/tripod/features/siteconfig/peer"
 	"github.com/tripod-cluster/tripod/features/upgrade/minorupgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -69,8 +70,10 @@ type Peer struct {
 	snapshots  *snapshots.Manager
 	heartbeats *heartbeats.Recorder
 	timeline   sources.Timeline
-	leader     *leader.Runner
-	status     *status.Collector
+
+	seenCertificates revocation.Observer
+	leader           *leader.Runner
+	status           *status.Collector
 }
 
 // Status is the cluster as this peer sees it. What cannot be had within a few

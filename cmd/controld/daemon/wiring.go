@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
@@ -55,7 +56,7 @@ import (
 func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
 	return snapshots.New(p, snapshot.Config{
 		Dir: p.Config.SnapshotDirectory, Store: p.Store, Peer: p.Identity.ID, Log: p.Log, Registerer: reg,
-		UrgentPrefix: supply.RevokedKeysPrefix,
+		UrgentPrefixes: []string{supply.RevokedKeysPrefix, credentials.RevocationsPrefix},
 		Verify: func(ctx context.Context, path string) (snapshot.Report, error) {
 			return snapshotkeys.Verify(ctx, p.Config, path, false, nil)
 		},

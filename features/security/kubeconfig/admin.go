@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
@@ -19,7 +20,7 @@ import (
 
 const (
 	// AdminUser is the user name of the day-to-day administrator.
-	AdminUser = "admin"
+	AdminUser = credentials.AdminUser
 	// BreakGlassPath is the kubeconfig in system:masters that each peer of a hardened cluster keeps for emergencies.
 	BreakGlassPath = "/etc/controld/" + breakGlassFile
 
@@ -126,11 +127,11 @@ func (p *Peer) RefreshAdmin(path string, now time.Time) (changed bool, err error
 	}
 	var breakGlassErr error
 	if state.hardened {
-		if _, breakGlassErr = p.renewFile(breakGlassBeside(path), now, renewalPolicy{groupsOf: state.renewedGroups, confirmed: true}); errors.Is(breakGlassErr, fs.ErrNotExist) {
+		if _, breakGlassErr = p.renewFile(breakGlassBeside(path), now, renewalPolicy{groupsOf: state.renewedGroups, issuer: localIssuer{p.pki}, confirmed: true}); errors.Is(breakGlassErr, fs.ErrNotExist) {
 			breakGlassErr = p.writeBreakGlass(breakGlassBeside(path), now)
 		}
 	}
-	renewal, err := p.renewFile(path, now, renewalPolicy{groupsOf: state.updateAdminGroups, confirmed: true})
+	renewal, err := p.renewFile(path, now, renewalPolicy{groupsOf: state.updateAdminGroups, issuer: localIssuer{p.pki}, confirmed: true})
 	return renewal.Changed, errors.Join(err, breakGlassErr)
 }
 
@@ -141,7 +142,7 @@ func (p *Peer) RenewUserFile(path string, now time.Time, confirmed bool) (Renewa
 	if err != nil {
 		return Renewal{}, err
 	}
-	return p.renewFile(path, now, renewalPolicy{groupsOf: state.renewedGroups, confirmed: confirmed})
+	return p.renewFile(path, now, renewalPolicy{groupsOf: state.renewedGroups, issuer: p.issuer, confirmed: confirmed})
 }
 
 func (p *Peer) renewFile(path string, now time.Time, policy renewalPolicy) (Renewal, error) {
@@ -165,7 +166,7 @@ func breakGlassBeside(adminPath string) string {
 
 // writeBreakGlass uses the peer's own address, because the virtual IP may be down in an emergency.
 func (p *Peer) writeBreakGlass(path string, now time.Time) error {
-	return p.write(path, p.ownServer, "break-glass", []string{mastersGroup}, now)
+	return p.write(path, p.ownServer, credentials.BreakGlassUser, []string{mastersGroup}, now)
 }
 
 func (p *Peer) write(path, server, user string, groups []string, now time.Time) error {

@@ -1,5 +1,5 @@
 // Package kubeconfig creates and renews kubeconfigs with client certificates signed by the cluster CA. It runs on a
-// peer and needs no running cluster.
+// peer. The peer's own files need no running cluster; for those that are handed out, see UseDaemon.
 package kubeconfig
 
 import (
@@ -17,13 +17,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/internal/pki"
 )
-
-// minCertLifetime is the shortest certificate lifetime that is accepted.
-const minCertLifetime = time.Minute
 
 // Peer issues kubeconfigs with the CA of the peer on this host.
 type Peer struct {
@@ -31,6 +29,7 @@ type Peer struct {
 	stateDir  string
 	server    string // the virtual IP if the cluster has one
 	ownServer string
+	issuer    issuer // for the files that are handed out
 }
 
 // Open reads the identity of the peer on this host. It requires root.
@@ -48,18 +47,14 @@ func Open(c peer.Config) (*Peer, error) {
 // ForPeer is like Open for a peer whose identity is known.
 func ForPeer(c peer.Config, id peer.Identity) *Peer {
 	url := func(host string) string { return "https://" + net.JoinHostPort(host, strconv.Itoa(c.APIPort)) }
-	return &Peer{pki: pki.Dir(filepath.Join(c.StateDir, "pki")), stateDir: c.StateDir, server: url(cmp.Or(id.Cluster.VIP, id.Address)), ownServer: url(id.Address)}
+	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
+	return &Peer{pki: dir, issuer: localIssuer{dir}, stateDir: c.StateDir, server: url(cmp.Or(id.Cluster.VIP, id.Address)), ownServer: url(id.Address)}
 }
 
 // New returns a kubeconfig for a user and its groups. The certificate lifetime is between one minute and one year.
 func (p *Peer) New(user string, groups []string, lifetime time.Duration, now time.Time) ([]byte, error) {
-	switch {
-	case user == "":
-		return nil, errors.New("a user needs a name: --user")
-	case lifetime < minCertLifetime || lifetime > pki.LeafLifetime:
-		return nil, fmt.Errorf("the certificate lifetime must be between %v and 365d, not %v", minCertLifetime, lifetime)
-	case slices.Contains(groups, ""):
-		return nil, errors.New("a group needs a name: --group")
+	if err := (credentials.Request{User: user, Groups: groups, Lifetime: lifetime}).Validate(); err != nil {
+		return nil, err
 	}
 	if err := p.checkAdminGroup(user, groups); err != nil {
 		return nil, err
@@ -68,7 +63,11 @@ func (p *Peer) New(user string, groups []string, lifetime time.Duration, now tim
 	if err != nil {
 		return nil, err
 	}
-	return pki.UserKubeconfig(ca, p.server, pki.Leaf{CommonName: user, Organizations: groups, Lifetime: lifetime}, now)
+	cert, key, err := p.issuer.issue(pki.Leaf{CommonName: user, Organizations: groups, Client: true, Lifetime: lifetime}, nil, now)
+	if err != nil {
+		return nil, err
+	}
+	return pki.Kubeconfig("tripod", p.server, user, ca.TrustPEM(), cert, key)
 }
 
 // config is the part of a kubeconfig that this package reads.
@@ -112,7 +111,7 @@ func Ends(file []byte) (time.Time, error) {
 
 // Renew returns the kubeconfig with the current CA bundle and renewed client certificates. It renews a certificate of
 // this cluster after a third of its lifetime, or when its CA has been rotated. Servers, contexts, comments and other
-// clusters are preserved. The result equals file if nothing is due. A revoked admin certificate is an error. In a
+// clusters are preserved. The result equals file if nothing is due. A revoked certificate is an error. In a
 // hardened cluster, an admin certificate in system:masters is replaced with a revocable one. A certificate without its
 // private key is an error, and so is one that RenewUserFile renews only after a confirmation.
 func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
@@ -120,7 +119,7 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	renewed, _, err := p.renew(file, now, renewalPolicy{groupsOf: state.renewedGroups})
+	renewed, _, err := p.renew(file, now, renewalPolicy{groupsOf: state.renewedGroups, issuer: p.issuer})
 	return renewed, err
 }
 
@@ -185,18 +184,22 @@ func (p *Peer) renew(file []byte, now time.Time, policy renewalPolicy) (_ []byte
 		if err != nil {
 			return nil, nil, fmt.Errorf("user %s: %w", u.Name, err)
 		}
+		old := credentials.Identity{User: x.Subject.CommonName, Groups: x.Subject.Organization}
+		if err := policy.issuer.checkRevoked(old); err != nil {
+			return nil, nil, fmt.Errorf("entry %q: %w", u.Name, err)
+		}
 		if good && x.CheckSignatureFrom(ca.Cert) == nil && sameGroups(groups, x.Subject.Organization) {
 			continue
 		}
 		if err := policy.check(u.User.Cert, u.User.Key, signers[:len(known)], now); err != nil {
 			return nil, nil, fmt.Errorf("entry %q: %w", u.Name, err)
 		}
-		cert, key, err := ca.Issue(pki.Leaf{CommonName: x.Subject.CommonName, Organizations: groups, Client: true, Lifetime: min(lifetime, pki.LeafLifetime)}, now)
-		if err != nil {
-			return nil, nil, err
-		}
 		if replaced[string(u.User.Cert)] {
 			continue
+		}
+		cert, key, err := policy.issuer.issue(pki.Leaf{CommonName: old.User, Organizations: groups, Client: true, Lifetime: min(lifetime, pki.LeafLifetime)}, &old, now)
+		if err != nil {
+			return nil, nil, err
 		}
 		if err := put(u.User.Cert, cert); err != nil {
 			return nil, nil, fmt.Errorf("user %s: %w", u.Name, err)
@@ -204,7 +207,7 @@ func (p *Peer) renew(file []byte, now time.Time, policy renewalPolicy) (_ []byte
 		if err := put(u.User.Key, key); err != nil {
 			return nil, nil, fmt.Errorf("user %s: %w", u.Name, err)
 		}
-		issued = append(issued, Identity{x.Subject.CommonName, groups})
+		issued = append(issued, Identity{old.User, groups})
 	}
 	return out, issued, nil
 }

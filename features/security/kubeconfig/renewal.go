@@ -29,6 +29,7 @@ type Renewal struct {
 // renewalPolicy decides whether a certificate that is due is replaced, and with which groups.
 type renewalPolicy struct {
 	groupsOf groupsFunc
+	issuer   issuer
 	// confirmed is set if the operator vouches for the file, or if only root on this peer can have written it.
 	confirmed bool
 }

@@ -4,13 +4,13 @@ package adminaccess
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
@@ -30,6 +30,7 @@ var errNotHardened = errors.New("this cluster is not hardened, so its admin cert
 type Manager struct {
 	StateDir string
 	Records  records.Store
+	Ledger   credentials.Ledger
 	Security func() security.Settings
 	Log      *slog.Logger
 }
@@ -57,19 +58,12 @@ func (m Manager) Routes() []hostapi.Handler {
 	}
 }
 
+// revoke serves the command of 0.2.0.
 func (m Manager) revoke(ctx context.Context) error {
-	if !m.Security().Hardened() {
-		return errNotHardened
-	}
 	if hostapi.IsDryRun(ctx) {
-		return nil
+		return m.Ledger.CheckRevocable(credentials.AdminUser)
 	}
-	next := admincredential.Series{ID: rand.Text()}
-	if err := m.Records.Write(ctx, map[string]any{admincredential.Key: next}); err != nil {
-		return err
-	}
-	m.Log.Info("revoked all admin certificates", "series", next.ID)
-	if err := m.Records.ReadIndex(ctx); err != nil {
+	if err := m.Ledger.Revoke(ctx, credentials.AdminUser); err != nil {
 		return err
 	}
 	return m.copySeries()
@@ -89,8 +83,8 @@ func (m Manager) copySeries() error {
 }
 
 // Feature serves revocations of the admin certificates, and follows them once the API is ready.
-func Feature(p *feature.Peer) feature.Feature {
-	m := Manager{StateDir: p.Config.StateDir, Records: p.Records, Security: p.Security, Log: p.Log}
+func Feature(p *feature.Peer, ledger credentials.Ledger) feature.Feature {
+	m := Manager{StateDir: p.Config.StateDir, Records: p.Records, Ledger: ledger, Security: p.Security, Log: p.Log}
 	run := func(ctx context.Context) error {
 		if p.API.AwaitReady(ctx) == nil {
 			m.Run(ctx)

@@ -18,17 +18,18 @@ const pruneInterval = time.Hour
 // Service serves one peer. All fields are required.
 type Service struct {
 	*feature.Peer
-	Ledger credentials.Ledger
+	Ledger   credentials.Ledger
+	Observer Observer
 	// IgnoresRevocations reports whether a node runs a release from before revocations.
 	IgnoresRevocations func(node string) bool
 }
 
-// Feature returns the routes, and the task that deletes the records of expired certificates.
+// Feature returns the routes, and the tasks that maintain the records of certificates.
 func (s Service) Feature() feature.Feature {
 	book, revoker := certificates{s.Ledger}, revoker{ledger: s.Ledger, gaps: s.gaps}
 	remover := nodeRemover{revoker: revoker, client: s.API.Client, peers: s.peers}
 	return feature.Feature{
-		Tasks: []feature.Task{{Name: "certificate records", Run: s.prune}},
+		Tasks: []feature.Task{{Name: "expired certificates", Run: s.prune}, {Name: "unrecorded certificates", Run: s.observe}},
 		Routes: []hostapi.Handler{
 			hostapi.Handle(securityapi.IssueRoute, book.issue),
 			hostapi.Handle(securityapi.CredentialsRoute, hostapi.NoRequest(book.list)),
@@ -37,6 +38,11 @@ func (s Service) Feature() feature.Feature {
 			hostapi.Handle(confirmRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error { return s.Records.ReadIndex(ctx) })),
 		},
 	}
+}
+
+func (s Service) observe(ctx context.Context) error {
+	s.Observer.run(ctx, s.Ledger, s.Log)
+	return nil
 }
 
 func (s Service) prune(ctx context.Context) error {

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/auth/credentials"
+	"github.com/tripod-cluster/tripod/api/auth/jointoken"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -82,9 +83,30 @@ func podsOn(ctx context.Context, client kubernetes.Interface, node string) ([]co
 	return pods.Items, nil
 }
 
-// DeleteNode deletes the pods of a revoked node, and its Node unless uid is empty. That ends the pods' ServiceAccount
-// tokens. The pod garbage collector would wait, and would spare the pods if a Node of that name existed again.
+// deleteTokensFor deletes the join tokens that were made for a node name, because its host may still have one.
+func deleteTokensFor(ctx context.Context, client kubernetes.Interface, node string) error {
+	secrets := client.CoreV1().Secrets(metav1.NamespaceSystem)
+	tokens, err := secrets.List(ctx, metav1.ListOptions{FieldSelector: "type=" + string(corev1.SecretTypeBootstrapToken)})
+	if err != nil {
+		return err
+	}
+	for _, token := range tokens.Items {
+		if jointoken.NodeNameOf(strings.Split(string(token.Data["auth-extra-groups"]), ",")) != node {
+			continue
+		}
+		if err := secrets.Delete(ctx, token.Name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// DeleteNode deletes the join tokens and the pods of a revoked node, and its Node unless uid is empty. That ends the pods'
+// ServiceAccount tokens. The pod garbage collector would wait, and would spare the pods if a Node of that name existed again.
 func DeleteNode(ctx context.Context, client kubernetes.Interface, name string, uid types.UID) error {
+	if err := deleteTokensFor(ctx, client, name); err != nil {
+		return err
+	}
 	pods, err := podsOn(ctx, client, name)
 	if err != nil {
 		return err
