@@ -26,13 +26,15 @@ type scale struct {
 	replicas int
 	burst    int // pods at once
 	rest     time.Duration
+
+	revocations int
 }
 
 var (
 	full = scale{peers: []int{3, 1}, rounds: 3, objects: 5000, clients: []int{1, 50, 200}, writing: 4 * time.Second, lists: load.Limits{Time: 3 * time.Second},
-		watches: 500, events: 500, replicas: 2000, burst: 30, rest: 20 * time.Second}
+		watches: 500, events: 500, replicas: 2000, burst: 30, rest: 20 * time.Second, revocations: 10_000}
 	smoke = scale{peers: []int{3}, rounds: 1, objects: 30, clients: []int{1, 4}, writing: time.Minute, lists: load.Limits{Ops: 8},
-		watches: 10, events: 5, replicas: 5, burst: 3, rest: 100 * time.Millisecond}
+		watches: 10, events: 5, replicas: 5, burst: 3, rest: 100 * time.Millisecond, revocations: 5}
 )
 
 // out is the directory for api.json. Without it nothing is measured beside ours.
@@ -60,6 +62,7 @@ func TestBench(t *testing.T) {
 		for _, part := range parts {
 			t.Run(part.name, func(t *testing.T) { part.measure(t, p, smoke) })
 		}
+		t.Run("revocations", func(t *testing.T) { revocations(t, p, smoke) })
 		return
 	}
 	s := full
@@ -99,6 +102,13 @@ func TestBench(t *testing.T) {
 			}
 		})
 	}
+	t.Run("revocations", func(t *testing.T) {
+		figures := append(revocations(t, plane.Ours(t, s.peers[0]), s), figure.Load())
+		if err := figure.Publish("", "api: revocations", figures); err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, figures...)
+	})
 	if err := figure.Publish(out, "api", all); err != nil {
 		t.Fatal(err)
 	}

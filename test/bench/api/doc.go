@@ -1,7 +1,9 @@
 // Package api measures the Kubernetes API with its controllers beside upstream's: whole control planes as test/harness/plane
 // runs them, of three hosts and of one, driven by the same clients. `make bench NAME=api` runs it and writes api.json; one part
-// alone: make bench NAME=api PART=writes (writes, pods, watches, deployment). For each part ours is started, measured and ended,
-// and then upstream's. A plain go test starts ours alone and does a little of each part, to know that they work, and asserts
+// alone: make bench NAME=api PART=writes (writes, pods, watches, deployment, revocations). For each part ours is started, measured
+// and ended, and then upstream's, except that revocations compares ours with itself.
+//
+// A plain go test starts ours alone and does a little of each part, to know that they work, and asserts
 // no figure; of upstream it builds and runs nothing.
 //
 // Clients are spread over the hosts. A figure is the median of its rounds. Processor time is what all processes of a control

@@ -35,7 +35,7 @@ func (p *Plane) Controld(ctx context.Context, args ...string) *exec.Cmd {
 // Status returns what `controld status` shows on the first host.
 func (p *Plane) Status(t testing.TB) peer.Status {
 	t.Helper()
-	status, err := p.adminSocket().Status(t.Context())
+	status, err := p.AdminSocket().Status(t.Context())
 	must(t, err)
 	return status
 }

@@ -89,7 +89,7 @@ func (p *Plane) joinAsVoter(t testing.TB, h *host, id peer.Identity) {
 	t.Helper()
 	body, err := json.Marshal(membershipapi.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: 2380, APIPort: 6443, EtcdPort: 2379, Ready: true})
 	must(t, err)
-	issued, err := membershipapi.NewClient(p.adminSocket()).Token(t.Context(), membershipapi.TokenRequest{Role: pki.RolePeer, SkipApt: true})
+	issued, err := membershipapi.NewClient(p.AdminSocket()).Token(t.Context(), membershipapi.TokenRequest{Role: pki.RolePeer, SkipApt: true})
 	must(t, err)
 	token, _, err := pki.ParseToken(issued.Word + "@" + issued.Host)
 	must(t, err)
@@ -99,6 +99,7 @@ func (p *Plane) joinAsVoter(t testing.TB, h *host, id peer.Identity) {
 			return err
 		}
 		req.Header.Set("Authorization", "Bearer "+token.Bearer())
+		req.Header.Set(peer.JoinNonceHeader, id.ID)
 		req.Header.Set(peer.JoinVersionHeader, strconv.Itoa(peer.JoinVersion))
 		req.Header.Set(peer.JoinKubernetesHeader, kubeversion.Built.String())
 		resp, err := p.admin.Do(req)
@@ -114,8 +115,8 @@ func (p *Plane) joinAsVoter(t testing.TB, h *host, id peer.Identity) {
 	})
 }
 
-// adminSocket returns a client of the first peer's admin socket.
-func (p *Plane) adminSocket() *peer.Admin {
+// AdminSocket returns a client of the first peer's admin socket.
+func (p *Plane) AdminSocket() *peer.Admin {
 	return peer.NewAdmin(fmt.Sprintf("/proc/%d/root/run/controld/admin.sock", p.API(0).cmd.Process.Pid))
 }
 
@@ -129,7 +130,7 @@ func (p *Plane) Leader(t testing.TB) int {
 // LeaderAndTerm returns the index of the leader's host and the Raft term, which increases with each election.
 func (p *Plane) LeaderAndTerm(t testing.TB) (i int, term uint64) {
 	t.Helper()
-	admin := p.adminSocket()
+	admin := p.AdminSocket()
 	Await(t, "a leader", func(ctx context.Context) error {
 		s, err := admin.Status(ctx)
 		if i = slices.IndexFunc(p.hosts, func(h *host) bool { return h.name == s.Leader }); err == nil && i < 0 {

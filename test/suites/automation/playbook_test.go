@@ -3,7 +3,6 @@
 package automation
 
 import (
-	"crypto/sha256"
 	"flag"
 	"fmt"
 	"os"
@@ -34,7 +33,6 @@ func TestPlaybook_InstallsAndRepeats(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"Prepare", prepare},
-		{"PlaybookIsThatOf020", testPlaybookIsThatOf020},
 		{"FirstRun", testFirstRun},
 		{"SecondRunChangesNothing", testSecondRunChangesNothing},
 		{"NoLogHasASecret", testNoLogHasASecret},
@@ -84,26 +82,13 @@ func prepare(t *testing.T) {
 	second.Run(t, "hostname "+strings.ToUpper(second.Name()))
 }
 
-// playbookOf020 is the SHA-256 of the playbook that prepare extracts from `git show 07cc3d62:docs/install/automation.md`.
-// A checksum also works in a source archive, which has no history.
-const playbookOf020 = "3c2df6dabf85fab207caf0edbda900d687607ce03f0de250ce4c08e9058d4e38"
-
-// Operators have copied the playbook of 0.2.0, so it must keep working.
-func testPlaybookIsThatOf020(t *testing.T) {
-	playbook, err := os.ReadFile(filepath.Join(bed.State, "tripod.yml"))
-	testbed.Must(t, err)
-	if got := fmt.Sprintf("%x", sha256.Sum256(playbook)); got != playbookOf020 {
-		t.Errorf("got a playbook with the checksum %s, want %s: if the page must change, make this suite run both playbooks", got, playbookOf020)
-	}
-}
-
 // runPlaybook returns Ansible's summary, which has one line for each host.
-func runPlaybook(t *testing.T, logName string) string {
+func runPlaybook(t *testing.T, playbook, logName string) string {
 	t.Helper()
 	return bed.Local(t, `export LC_ALL=C.UTF-8 ANSIBLE_HOME=$TRIPOD_STATE/ansible ANSIBLE_PIPELINING=true
 		export ANSIBLE_SSH_ARGS=-q ANSIBLE_SSH_EXECUTABLE=$PWD/test/suites/automation/ssh ANSIBLE_SSH_TRANSFER_METHOD=piped
-		ansible-playbook -vvv -i "$TRIPOD_STATE/inventory.ini" "$TRIPOD_STATE/tripod.yml" >"$1" 2>&1 || { tail -n 40 "$1"; exit 1; }
-		grep ' ok=.* changed=' "$1"`, filepath.Join(logDir, logName))
+		ansible-playbook -vvv -i "$TRIPOD_STATE/inventory.ini" "$TRIPOD_STATE/$2" >"$1" 2>&1 || { tail -n 40 "$1"; exit 1; }
+		grep ' ok=.* changed=' "$1"`, filepath.Join(logDir, logName), playbook)
 }
 
 // readSecret returns a secret that the playbook has generated or fetched.
@@ -115,7 +100,7 @@ func readSecret(t *testing.T, name string) string {
 }
 
 func testFirstRun(t *testing.T) {
-	t.Log(runPlaybook(t, "first.log"))
+	t.Log(runPlaybook(t, "tripod.yml", "first.log"))
 	first.Await(t, "controld status")
 	for _, node := range []testbed.Host{first, worker} {
 		node.Await(t, "test -s /var/lib/noded/pki/serving.pem")
@@ -136,12 +121,17 @@ func saveInstalledState(t *testing.T) string {
 	return path
 }
 
-// The second run must succeed although its tokens are no longer valid.
+// The second run must succeed although its tokens are no longer valid. Operators have copied the playbook of 0.2.0, so
+// that must keep working too. It has one token for all peers, which suffices for one new peer.
 func testSecondRunChangesNothing(t *testing.T) {
 	first.Run(t, "kubectl -n kube-system delete secrets --field-selector type=bootstrap.kubernetes.io/token")
 	before := saveInstalledState(t)
-	if summary := runPlaybook(t, "second.log"); strings.Count(summary, " changed=0 ") != len(bed.Hosts()) {
-		t.Errorf("got\n%s\nwant no changes on any host", summary)
+	bed.Local(t, `cp test/suites/automation/testdata/playbook-0.2.0.yml "$TRIPOD_STATE"
+		cd "$TRIPOD_STATE/secrets"; cp "peer-id.$1" peer-id; cp "peer.$1" peer`, second.Name())
+	for _, playbook := range []string{"tripod.yml", "playbook-0.2.0.yml"} {
+		if summary := runPlaybook(t, playbook, "repeated-"+playbook+".log"); strings.Count(summary, " changed=0 ") != len(bed.Hosts()) {
+			t.Errorf("%s: got\n%s\nwant no changes on any host", playbook, summary)
+		}
 	}
 	bed.Local(t, `diff "$1" "$2"`, before, saveInstalledState(t))
 }

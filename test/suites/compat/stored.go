@@ -15,6 +15,8 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/application-restore":  {"features/applications", "LostChanges"},
 	"/tripod/applications/":        {"features/applications/peer", "storedRecord"},
 	"/tripod/ceph/":                {"features/ceph/peer", "connection"},
+	"/tripod/certificates/":        {"api/auth/credentials", "Certificate"},
+	"/tripod/revoked-users/":       {"api/auth/credentials", "Revocation"},
 	"/tripod/cluster":              {"controlplane/seal", "Contents"},
 	"/tripod/dns":                  {"api/sitedns", "Record"},
 	"/tripod/fencing/lease-time":   {"features/fencing/peer", "storedLeaseTime"},

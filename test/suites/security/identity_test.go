@@ -16,6 +16,8 @@ func TestIdentities_InANewCluster(t *testing.T) {
 	t.Run("controllers and the kubelet client", checkControllerIdentities)
 	t.Run("CRD paths", checkCRDPaths)
 	t.Run("admin revocation", checkAdminRevocation)
+	t.Run("a revoked user", checkRevokedUser)
+	t.Run("a removed node", checkRemovedNode)
 }
 
 // checkControllerIdentities needs a cluster of one peer, so that one audit log has all requests.

@@ -20,7 +20,8 @@ func TestPeerTokensAndApplications_OutOfReachOfClusterAdmin(t *testing.T) {
 	first, second, server := bed.Host(1), bed.Host(2), "https://"+bed.Host(1).Addr()+":6443"
 	preshared := first.Run(t, "controld token generate --role peer | tee /root/peer.token") + "@" + bed.Host(1).Addr()
 	first.Run(t, "controld init --token-file /root/peer.token")
-	singleUse := first.Run(t, "controld token --role peer --single-use -o token")
+	first.ExpectFailure(t, "controld token | grep tripod1.peer")
+	singleUse := first.Run(t, "controld token --role peer -o token")
 	wantJoin := func(t *testing.T, c credential, status int, text string) {
 		t.Helper()
 		if got, body := c.httpStatus(t, http.MethodPost, server, membershipapi.JoinPath); got != status || !strings.Contains(body, text) {
@@ -30,7 +31,7 @@ func TestPeerTokensAndApplications_OutOfReachOfClusterAdmin(t *testing.T) {
 
 	const listTokens = "controld token list | tr -s ' '"
 	presharedID, singleUseID := strings.Split(preshared, ".")[2], strings.Split(singleUse, ".")[2]
-	first.Run(t, listTokens, presharedID+" peer unlimited 2", singleUseID+" peer 1 2")
+	first.Run(t, listTokens, presharedID+" peer 1 2", singleUseID+" peer 1 2")
 
 	t.Run("reading Secrets", func(t *testing.T) {
 		data := first.Run(t, `kubectl get secrets -A -o go-template='{{range .items}}{{range .data}}{{base64decode .}} {{end}}{{end}}'`)
@@ -88,6 +89,7 @@ printf 'apiVersion: v1\nkind: Namespace\nmetadata: {name: genuine}\n' >/var/lib/
 	})
 	t.Run("a pre-shared token", func(t *testing.T) {
 		second.Run(t, "controld join --reset "+preshared, "This host is a peer now")
+		wantJoin(t, joinTokenCredential(t, preshared), http.StatusConflict, "already been used")
 		first.Run(t, "kubectl -n kube-system delete secret bootstrap-token-"+presharedID)
 		first.ExpectFailure(t, listTokens+" | grep "+presharedID)
 		wantJoin(t, joinTokenCredential(t, preshared), http.StatusUnauthorized, "")

@@ -118,16 +118,19 @@ func followInstallationPage(s site) {
 		s.runBlock(next(keyword), 1)
 	}
 	printed := s.runBlock(next("controld token"), 1)
-	withToken := func(b commandBlock, role string) commandBlock {
+	withToken := func(b commandBlock, role, printed string) commandBlock {
 		token := `tripod1\.` + role + `\.\S+`
 		return b.withReplacements(s.findInOutput(b.script, token), s.findInOutput(printed, token))
 	}
 	s.runOnEach([]int{2, 3, 4}, s.findInOutput(printed, aptSetupLine))
 	s.runBlock(next("apt-get install"), 2, 3)
-	s.runBlock(withToken(next("controld join"), "peer"), 2, 3)
+	peerToken, joinPeer := next("controld token"), next("controld join")
+	for _, host := range []int{2, 3} {
+		s.runBlock(withToken(joinPeer, "peer", s.runBlock(peerToken, 1)), host)
+	}
 	s.runBlock(next("apt-get install"), 4)
 	s.runOnEach([]int{2, 3, 4}, nodeSettings)
-	s.runBlock(withToken(next("noded join"), "node"), 1, 2, 3, 4)
+	s.runBlock(withToken(next("noded join"), "node", printed), 1, 2, 3, 4)
 	s.findInOutput(s.runBlock(next("controld status"), 2), "exit code 0")
 	for _, keyword := range []string{"tripod-ingress", "kubectl apply", "wget", "kubectl delete"} {
 		s.runBlock(next(keyword), 3)

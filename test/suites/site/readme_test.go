@@ -61,7 +61,7 @@ func followReadme(s site, page manualPage, spare int) {
 			s.Host(host).Run(s, s.findInOutput(printed, aptSetupLine))
 			s.runBlock(otherHosts, host)
 			if !testing.Short() {
-				s.Host(host).Run(s, s.findInOutput(printed, `controld join tripod1\..*`))
+				s.Host(host).Run(s, s.findInOutput(s.Host(1).Run(s, "controld token --role peer"), `controld join tripod1\..*`))
 			}
 			s.Host(host).Run(s, fmt.Sprintf("%s\n%s", nodeSettings, s.findInOutput(printed, `noded join tripod1\..*`)))
 		}

@@ -99,7 +99,7 @@ func (r *Runner) resetDaemon(ctx context.Context, host int, daemon string) error
 	return r.driver.RetryShell(ctx, host, daemon+" reset --yes")
 }
 
-// resetNode removes a node as docs/operate/adding-and-removing-nodes.md describes. Its volumes stay on the host.
+// resetNode drains and resets a node, and deletes its Node, so that any token can use its name again. Its volumes stay on the host.
 func (r *Runner) resetNode(ctx context.Context, step schedule.Step) error {
 	if err := r.drain(ctx, step); err != nil {
 		return err
