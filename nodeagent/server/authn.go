@@ -30,6 +30,8 @@ type user struct {
 	UID    string
 	Groups []string
 	Extra  map[string][]string
+	// certificateID, which kubelet sends too, tells the API server that a revocation of the name applies.
+	certificateID string
 	// recheck is the result of recheckInterval for a client certificate, and otherwise 0.
 	recheck time.Duration
 }
@@ -92,9 +94,8 @@ func (a *authenticator) certificate(chain []*x509.Certificate) (*user, error) {
 	subject := chain[0].Subject
 	return &user{
 		Name: subject.CommonName, Groups: append(append([]string{}, subject.Organization...), "system:authenticated"),
-		// By this value, which kubelet sends too, the API server knows that a revocation of the name applies.
-		Extra:   map[string][]string{credentialIDKey: {fmt.Sprintf("X509SHA256=%x", sha256.Sum256(chain[0].Raw))}},
-		recheck: recheckInterval(subject.CommonName, subject.Organization),
+		certificateID: fmt.Sprintf("X509SHA256=%x", sha256.Sum256(chain[0].Raw)),
+		recheck:       recheckInterval(subject.CommonName, subject.Organization),
 	}, nil
 }
 

@@ -100,6 +100,10 @@ func (a *authorizer) ask(ctx context.Context, u *user, verb, sub string) (bool, 
 	if err != nil {
 		return false, err
 	}
+	if u.certificateID != "" { // Certificates with one subject are revoked together, so they share an answer.
+		key = append(key, " certificate"...)
+		spec.Extra[credentialIDKey] = authorizationv1.ExtraValue{u.certificateID}
+	}
 	known, found := a.cache.get(string(key))
 	if found && (!known.allowed || u.recheck == 0 || time.Since(known.asked) < u.recheck) {
 		return known.allowed, nil

@@ -34,7 +34,7 @@ func newLedger(t rapid.TB) Ledger {
 	return Ledger{Records: records.Store{Local: local, Proposer: store.NewLocal(local)}, Authority: func() (*pki.Authority, error) { return ca, nil }}
 }
 
-func setProfile(t *testing.T, l Ledger, profile string) {
+func setProfile(t *testing.T, l Ledger, profile security.Profile) {
 	must(t, l.Records.Write(t.Context(), map[string]any{security.Key: security.Record{Settings: security.Settings{Profile: profile}}}))
 }
 
