@@ -57,20 +57,29 @@ break-glass kubeconfigs stay valid. This is the same as "revoke admin".`,
 	})
 }
 
-// confirmRevocation reports whether the user's certificates were revoked.
-func confirmRevocation(c *cobra.Command, user, effects string) (result securityapi.Revoked, sent bool, err error) {
-	sent, err = confirmAndSend(c, cli.Plan{Effects: effects}, func(ctx context.Context) (err error) {
-		result, err = hostapi.Call(ctx, admin, securityapi.RevokeUserRoute, securityapi.RevokeRequest{Name: user})
-		return err
-	})
-	if cli.DryRun(c) && err == nil {
-		err = cli.PrintPreview(c, result, func(w io.Writer) error { return printRevocationNotes(w, result) })
+// confirmAndRevoke sends a revocation once it is confirmed, and reports whether it was made. The preview has the notes
+// on the result of a dry run.
+func confirmAndRevoke[Result any](
+	c *cobra.Command, route hostapi.Route[securityapi.RevokeRequest, Result], name, effects string, notes func(io.Writer, Result) error,
+) (result Result, sent bool, err error) {
+	request := securityapi.RevokeRequest{Name: name}
+	preview := func(io.Writer) error {
+		expected, err := hostapi.Call(hostapi.WithDryRun(c.Context()), admin, route, request)
+		if err != nil {
+			return err
+		}
+		return cli.PrintPreview(c, expected, func(w io.Writer) error { return notes(w, expected) })
 	}
-	return result, sent, err
+	if proceed, err := cli.Confirm(c, cli.Plan{Effects: effects, Preview: preview}); !proceed {
+		return result, false, err
+	}
+	result, err = hostapi.Call(c.Context(), admin, route, request)
+	return result, err == nil, err
 }
 
 func revokeUser(c *cobra.Command, user string) error {
-	result, sent, err := confirmRevocation(c, user, fmt.Sprintf("Every certificate of the user %q stops working, and their open sessions end.", user))
+	effects := fmt.Sprintf("Every certificate of the user %q stops working, and their open sessions end.", user)
+	result, sent, err := confirmAndRevoke(c, securityapi.RevokeUserRoute, user, effects, printRevocationNotes)
 	if !sent {
 		return err
 	}
@@ -111,7 +120,8 @@ func revokeAdmin(c *cobra.Command, f *flags) error {
 	if err != nil {
 		return err
 	}
-	result, sent, err := confirmRevocation(c, kubeconfig.AdminUser, "Every copy of the admin kubeconfig stops working, and the peers get new ones.")
+	const effects = "Every copy of the admin kubeconfig stops working, and the peers get new ones."
+	result, sent, err := confirmAndRevoke(c, securityapi.RevokeUserRoute, kubeconfig.AdminUser, effects, printRevocationNotes)
 	if !sent {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/membershipapi"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
-	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func nodeRemoveCommand() *cobra.Command {
@@ -34,16 +33,9 @@ exit code is 2 if a host may still accept the certificates.`,
 }
 
 func removeNode(c *cobra.Command, name string) error {
-	plan := cli.Plan{Effects: "This revokes the certificates of node " + name + ", and deletes its Node and its pods. " +
-		"If the host is running, its containers keep running beside their replacements."}
-	var result securityapi.RemovedNode
-	sent, err := confirmAndSend(c, plan, func(ctx context.Context) (err error) {
-		result, err = hostapi.Call(ctx, admin, securityapi.RemoveNodeRoute, securityapi.RevokeRequest{Name: name})
-		return err
-	})
-	if cli.DryRun(c) && err == nil {
-		return cli.PrintPreview(c, result, func(w io.Writer) error { return printRemovalNotes(w, result) })
-	}
+	effects := "This revokes the certificates of node " + name + ", and deletes its Node and its pods. " +
+		"If the host is running, its containers keep running beside their replacements."
+	result, sent, err := confirmAndRevoke(c, securityapi.RemoveNodeRoute, name, effects, printRemovalNotes)
 	if !sent {
 		return err
 	}
