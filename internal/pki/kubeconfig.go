@@ -35,16 +35,6 @@ func JSONKubeconfig(ca *Authority, server, user string, groups []string, now tim
 	return append(b, '\n'), nil
 }
 
-// UserKubeconfig makes one for the user and the groups that l names.
-func UserKubeconfig(ca *Authority, server string, l Leaf, now time.Time) ([]byte, error) {
-	l.Client = true
-	cert, key, err := ca.Issue(l, now)
-	if err != nil {
-		return nil, err
-	}
-	return Kubeconfig("tripod", server, l.CommonName, ca.TrustPEM(), cert, key)
-}
-
 // Kubeconfig writes a kubeconfig with one cluster, one user and one context, as YAML
 // for people to read and edit. The certificate is verified against the name
 // `kubernetes`, which every peer's serving certificate carries, so that server can be
