@@ -193,6 +193,12 @@ var (
 		NextStep: "Read `journalctl -u controld -u noded` on that host, and fix the cause.",
 		Page:     "security/hardening.md",
 	})
+	SecurityOutdated = define(Definition{
+		Code: "security-outdated", Severity: SeverityWarning,
+		Title:    "The cluster still has the security defaults of an earlier release",
+		NextStep: "Resolve what `controld status` names. The cluster then applies the current defaults.",
+		Page:     "security/hardening.md",
+	})
 	SupplyIncomplete = define(Definition{
 		Code: "supply-incomplete", Severity: SeverityWarning, Alert: "TripodSupplyIncomplete",
 		Title:    "A peer lacks packages or images",

@@ -31,7 +31,7 @@ type SiteConfig struct {
 	EnableAdmissionPlugins []string `json:"enableAdmissionPlugins,omitempty"`
 	// DisableAdmissionPlugins has the default admission plugins to disable. NodeRestriction is always enabled.
 	DisableAdmissionPlugins []string `json:"disableAdmissionPlugins,omitempty"`
-	// AdmissionConfig is the path of an AdmissionConfiguration. The CIS profile adds Pod Security defaults to it.
+	// AdmissionConfig is the path of an AdmissionConfiguration. Unless it sets a default Pod Security level, the profile adds its own.
 	AdmissionConfig string `json:"admissionConfig,omitempty" file:"admission"`
 	// MaxRequestsInFlight is a limit on a peer's concurrent requests, from 1 to 100000. API Priority and Fairness divides
 	// the sum of this key and `maxMutatingRequestsInFlight`.

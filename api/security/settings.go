@@ -33,9 +33,9 @@ type Profile string
 
 // Each profile includes the protections of the previous one.
 const (
-	Legacy   Profile = ""         // a cluster of an earlier release that was not hardened
+	Legacy   Profile = ""         // a cluster of an earlier release, until the leader has hardened it
 	Standard Profile = "standard" // the default of new clusters
-	CIS      Profile = "cis"      // adds Pod Security, seccomp, PID limits and a wider audit policy
+	CIS      Profile = "cis"      // adds seccomp, PID limits and a wider audit policy
 )
 
 // Settings are a cluster's security settings. The zero value is the behaviour of earlier releases.

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
@@ -110,7 +109,7 @@ func checkNamedFiles(desired *sitefile.Desired, o enroll.InitOptions) error {
 	if o.Config.SiteConfig, err = desired.Settings.Install(dir); err != nil {
 		return err
 	}
-	return daemon.CheckSiteSettingsForInit(o.Config, o.EmulatedVersion, security.Profile(o.Security.Profile))
+	return daemon.CheckSiteSettingsForInit(o.Config, o.EmulatedVersion)
 }
 
 // apply sets the rest of the file in the running cluster.

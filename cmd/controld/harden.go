@@ -22,14 +22,14 @@ func hardenCommand() *cobra.Command {
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "harden",
 		Short: "Apply a security profile to the running cluster",
-		Long: `Change the cluster's security settings. Without flags, the command gives a
-cluster with the legacy profile the standard one, which new clusters have.
-A setting whose flag is omitted keeps its value.
+		Long: `Change the cluster's security settings. A setting whose flag is omitted keeps
+its value. A cluster that still has the legacy profile of an earlier release
+gets the standard one, even if ` + "`controld status`" + ` names a risk.
 
-The standard profile encrypts Secrets, turns profiling off, allows only modern
-TLS ciphers, lets pod tokens expire, and keeps the CA keys from API users. The
-cis profile adds Pod Security, seccomp, a PID limit and a wider audit policy.
-Use --dry-run first to list the workloads that it affects.
+The standard profile encrypts Secrets, enforces the baseline Pod Security level,
+and keeps the CA keys from API users. The cis profile adds seccomp, a PID limit,
+warnings at the restricted level and a wider audit policy. Use --dry-run first
+to list the workloads that it affects.
 
 The peers restart one at a time, and then every noded restarts. Pods keep
 running. If the command is interrupted, the change continues; run it again to
@@ -76,7 +76,7 @@ func previewHarden(c *cobra.Command, q securityapi.HardenRequest) error {
 func runHarden(c *cobra.Command, q securityapi.HardenRequest, wait time.Duration) error {
 	plan := cli.Plan{Preview: func(io.Writer) error { return previewHarden(c, q) }}
 	if !cli.DryRun(c) {
-		plan.Effects = "A change restarts the peers one at a time, and then every noded. Pods keep running. Only a restore undoes the first hardening of a cluster."
+		plan.Effects = "A change restarts the peers one at a time, and then every noded. Pods keep running."
 	}
 	if proceed, err := cli.Confirm(c, plan); !proceed {
 		return err

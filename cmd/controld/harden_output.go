@@ -15,7 +15,7 @@ const standardProfileEffects = `  Secrets are encrypted at rest.
   Controllers act under their own identities, and existing peer tokens stop working.
 `
 
-const cisProfileEffects = `  Namespaces without a Pod Security label enforce the baseline level, except kube-system.
+const cisProfileEffects = `  Pod Security warns and audits at the restricted level.
   Containers get the runtime's seccomp profile by default, and pods get a PID limit.
   The built-in audit policy records more requests.
 `

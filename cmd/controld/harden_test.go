@@ -13,13 +13,13 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 )
 
-func TestStatus_LegacyClusterNamesHardenWithoutWarning(t *testing.T) {
+func TestStatus_ListsExemptNamespacesWithoutWarning(t *testing.T) {
 	st := peer.Status{Ready: true, Leader: "a"}
 	before := len(problemMessages(st))
-	st.Security = &peer.SecurityStatus{}
+	st.Security = &peer.SecurityStatus{Settings: security.Settings{Profile: security.Standard}, ExemptNamespaces: []string{"gpu", "logs"}}
 	var out strings.Builder
-	if err := inspect.PrintStatus(&out, st); err != nil || !strings.Contains(out.String(), "controld harden") || len(problemMessages(st)) != before {
-		t.Errorf("got %q, %v and the warnings %v; want the command and no new warning", out.String(), err, problemMessages(st))
+	if err := inspect.PrintStatus(&out, st); err != nil || !strings.Contains(out.String(), "root on the nodes: gpu, logs") || len(problemMessages(st)) != before {
+		t.Errorf("got %q, %v and the warnings %v; want the namespaces and no new warning", out.String(), err, problemMessages(st))
 	}
 }
 

@@ -36,7 +36,7 @@ func (f *clusterFlags) register(c *cobra.Command) {
 	fl.BoolVar(&o.DualStack, "dual-stack", false, "enable both IPv4 and IPv6 (default: only the IP family of this host's address)")
 	fl.StringVar(&o.Cluster.NodePortRange, "node-ports", peer.DefaultCluster().NodePortRange, "port range for NodePort Services")
 	fl.StringSliceVar(&o.LoadBalancerAddresses, "load-balancer-addresses", nil, "unused addresses for LoadBalancer Services: ranges (FIRST-LAST), CIDRs or single addresses, separated by commas")
-	fl.StringVar(&o.Security.Profile, "profile", "", "security profile: standard, or cis, which adds Pod Security, seccomp, PID limits and a wider audit policy (default: standard)")
+	fl.StringVar(&o.Security.Profile, "profile", "", "security profile: standard, or cis, which adds seccomp, PID limits and a wider audit policy (default: standard)")
 	fl.StringVar(&o.Security.TLSMinVersion, "tls-min-version", "", "minimum TLS version on all ports: 1.2 or 1.3 (default: 1.2)")
 	fl.StringVar(&o.Security.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none (default: none)")
 	fl.StringSliceVar(&o.PKI.APINames, "api-name", nil, "extra DNS names or IP addresses for the API certificate, separated by commas (repeatable)")

@@ -55,12 +55,11 @@ func checkAdmissionSkip(ctx context.Context, access authorizer.UnconditionalAuth
 	if !found || strings.HasPrefix(user.GetName(), serviceaccount.ServiceAccountUsernamePrefix) {
 		return refusal
 	}
-	everything := authorizer.AttributesRecord{User: user, ResourceRequest: true, Verb: "*", APIGroup: "*", APIVersion: "*", Resource: "*"}
-	decision, _, err := access.Authorize(ctx, everything)
-	if decision != authorizer.DecisionAllow && err != nil {
-		return apierrors.NewInternalError(err)
+	allowed, err := mayDoEverything(ctx, access, user)
+	if err != nil {
+		return err
 	}
-	if decision != authorizer.DecisionAllow {
+	if !allowed {
 		return refusal
 	}
 	for _, name := range names {

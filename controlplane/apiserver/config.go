@@ -166,10 +166,11 @@ type settings struct {
 	serviceCIDR networks.Ranges
 	nodePorts   utilnet.PortRange
 	nodes       nodeStorage // filled while the chain is built
+	podSecurity defaultPodSecurity
 }
 
 func (c Config) complete() (*settings, error) {
-	s := &settings{Config: c}
+	s := &settings{Config: c, podSecurity: defaultPodSecurity{store: c.Store}}
 	orDefault(&s.Port, DefaultPort)
 	orDefault(&s.ServiceCIDR, networks.Default(networks.IPv4).Services.String())
 	orDefault(&s.NodePorts, DefaultNodePorts)

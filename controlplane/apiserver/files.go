@@ -7,7 +7,7 @@ import (
 )
 
 // runtimeFiles are the paths of the configuration that upstream reads.
-type runtimeFiles struct{ authentication, authorization, encryption, admission, auditPolicy string }
+type runtimeFiles struct{ authentication, authorization, encryption, auditPolicy string }
 
 // writeRuntimeFiles writes the configuration that upstream reads from files and
 // that the operator leaves to us.
@@ -24,9 +24,6 @@ func writeRuntimeFiles(s *settings) (runtimeFiles, error) {
 		return f, err
 	}
 	if f.authorization, err = authorizationCopy(s).create(); err != nil {
-		return f, err
-	}
-	if f.admission, err = writeAdmissionConfig(s); err != nil {
 		return f, err
 	}
 	if f.auditPolicy != "" {

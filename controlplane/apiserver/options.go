@@ -96,8 +96,11 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	}
 	o.Admission.GenericAdmission.EnablePlugins = slices.Concat(ownPlugins, s.EnableAdmissionPlugins)
 	o.Admission.GenericAdmission.DisablePlugins = s.DisableAdmissionPlugins
-	o.Admission.GenericAdmission.ConfigFile = files.admission
+	o.Admission.GenericAdmission.ConfigFile = s.AdmissionConfig
 	o.Admission.GenericAdmission.Plugins = configfiles.LimitStaticManifests(o.Admission.GenericAdmission.Plugins)
+	if err := s.configurePodSecurity(o.Admission.GenericAdmission); err != nil {
+		return nil, err
+	}
 	o.Admission.GenericAdmission.Decorators = append(o.Admission.GenericAdmission.Decorators, admission.DecoratorFunc(skippableAdmission))
 
 	// Upstream's own where the operator says nothing.

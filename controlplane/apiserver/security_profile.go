@@ -2,17 +2,12 @@ package apiserver
 
 import (
 	"crypto/tls"
-	"encoding/json"
-	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 
 	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/auditpolicy"
-	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 )
 
 // applySecurity sets the options of the standard profile.
@@ -28,27 +23,6 @@ func applySecurity(o *options.ServerRunOptions, s security.Settings) {
 	for _, id := range s.CipherSuites() {
 		o.SecureServing.CipherSuites = append(o.SecureServing.CipherSuites, tls.CipherSuiteName(id))
 	}
-}
-
-// writeAdmissionConfig returns the path of the admission configuration: the operator's file, or with the CIS profile, a
-// copy that includes the Pod Security defaults.
-func writeAdmissionConfig(s *settings) (string, error) {
-	if s.Security.Profile != security.CIS {
-		return s.AdmissionConfig, nil
-	}
-	merged, err := podsecurity.Merge(s.AdmissionConfig)
-	if err != nil {
-		return "", err
-	}
-	path := filepath.Join(s.RuntimeDir, "admission.json")
-	b, err := json.Marshal(merged.Admission)
-	if err == nil {
-		err = os.WriteFile(path, b, 0o600)
-	}
-	if err != nil {
-		return "", fmt.Errorf("write the admission configuration: %w", err)
-	}
-	return path, nil
 }
 
 // cisAuditRules add reads of ConfigMaps, token reviews, and the content of changes to RBAC and to namespaces, whose

@@ -262,6 +262,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	if err != nil {
 		return fmt.Errorf("loopback client: %w", err)
 	}
+	installPodSecurity(config, s, client)
 	if err := installFairness(&front.Config, kube, client); err != nil {
 		return err
 	}

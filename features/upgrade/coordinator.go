@@ -74,6 +74,8 @@ type Coordinator struct {
 	CheckSpace func() error
 	// Settings, if it is set, stops an upgrade while the peers' settings differ, and a rollback that would lose some.
 	Settings SiteSettings
+	// ApplySecurityDefaults, if it is set, is called at the end of an upgrade from 0.2.0, and returns notes for the operator.
+	ApplySecurityDefaults func(context.Context) []string
 	// Operations, if it is set, coordinates upgrades with the cluster's other operations.
 	Operations *operations.Registry
 
@@ -398,7 +400,7 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 		return false, s.Failure
 	}
 	next, waits := Next(p, s)
-	next = k.stopIfSettingsChanged(ctx, p, next)
+	next = k.withSecurityNotes(ctx, p, k.stopIfSettingsChanged(ctx, p, next))
 	if p.Stage == Drain && next.ID == p.ID {
 		next = next.withNotes(s.Warnings)
 	}

@@ -20,10 +20,7 @@ func TestAnalyze_PodSecurityRejectsTheReplacement(t *testing.T) {
 		var config podsecurity.Config
 		config.PodSecurity.Defaults.Enforce, config.PodSecurity.Exemptions.Namespaces = c.defaultLevel, []string{c.exempt}
 		namespace := &v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", Labels: map[string]string{"pod-security.kubernetes.io/enforce": c.label}}}
-		checker, err := podsecurity.NewChecker(config.PodSecurity, []*v1.Namespace{namespace})
-		if err != nil {
-			t.Fatal(err)
-		}
+		checker := podsecurity.NewChecker(config.PodSecurity, []*v1.Namespace{namespace})
 		f := newFixture()
 		f.add("Deployment", "web", "1", "a")
 		cluster := f.cluster()

@@ -1,20 +1,19 @@
-// Package podsecurity merges the CIS profile's Pod Security defaults into an operator's admission configuration, and
-// predicts which pods a configuration rejects.
+// Package podsecurity defines the cluster's default Pod Security level, says since when it is enforced, and predicts
+// which pods it rejects.
 package podsecurity
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
 	podsecurityv1 "k8s.io/pod-security-admission/admission/api/v1"
+	"k8s.io/pod-security-admission/api"
 
+	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 )
@@ -22,92 +21,85 @@ import (
 // Plugin is the name of the admission plugin.
 const Plugin = "PodSecurity"
 
-// Config is the admission configuration of a peer with the CIS profile.
+// Config is the operator's configuration of Plugin, with the defaults of a profile.
 type Config struct {
-	// Admission configures all plugins. Its paths are absolute, so it can be written to any directory.
-	Admission apiserverv1.AdmissionConfiguration
-	// PodSecurity is the part of Admission that configures Plugin.
 	PodSecurity podsecurityv1.PodSecurityConfiguration
-	// Overridden is set if the operator's file has an enforced default level, which the profile leaves unchanged.
+	// Overridden is set if the operator's file has an enforced default level. The profile then adds nothing.
 	Overridden bool
+	// WarnsOnlyOfRejections is set if nobody has asked for warnings. Those of the default level then only announce that a
+	// workload's pods will be rejected, so they do not apply to an exempt namespace.
+	WarnsOnlyOfRejections bool
 }
 
-// Merge reads the AdmissionConfiguration at the absolute path, which may be empty, and adds the profile's defaults.
-func Merge(path string) (Config, error) {
-	c, err := merge(path)
+// Load reads the AdmissionConfiguration at the absolute path, which may be empty, and adds the profile's defaults.
+// With an error, it returns those defaults alone.
+func Load(path string, profile security.Profile) (Config, error) {
+	own, err := readPluginConfig(path)
 	if err != nil {
-		return c, fmt.Errorf("add the Pod Security defaults to admissionConfig %s: %w", path, err)
+		return withDefaults(podsecurityv1.PodSecurityConfiguration{}, profile), fmt.Errorf("read the Pod Security settings in admissionConfig %s: %w", path, err)
 	}
-	return c, nil
+	return withDefaults(own, profile), nil
 }
 
-// Read is like Merge for a peer without the profile: it adds no defaults.
-func Read(path string) (c Config, err error) {
-	if c.Admission, err = readAdmission(path); err != nil {
-		return c, err
+func withDefaults(own podsecurityv1.PodSecurityConfiguration, profile security.Profile) Config {
+	c := Config{PodSecurity: own, Overridden: own.Defaults.Enforce != ""}
+	if c.Overridden {
+		return c
 	}
-	if plugin := c.plugin(); plugin.Configuration != nil {
-		err = yamlfile.UnmarshalStrict(plugin.Configuration.Raw, &c.PodSecurity)
-	} else if plugin.Path != "" {
-		err = readYAML(plugin.Path, &c.PodSecurity)
+	c.PodSecurity.SetGroupVersionKind(podsecurityv1.SchemeGroupVersion.WithKind("PodSecurityConfiguration"))
+	defaults, exemptions := &c.PodSecurity.Defaults, &c.PodSecurity.Exemptions
+	defaults.Enforce = string(api.LevelBaseline)
+	if profile == security.CIS {
+		defaults.Warn = cmp.Or(defaults.Warn, string(api.LevelRestricted))
+		defaults.Audit = cmp.Or(defaults.Audit, string(api.LevelRestricted))
 	}
-	c.Overridden = c.PodSecurity.Defaults.Enforce != ""
-	return c, err
+	if defaults.Warn == "" {
+		defaults.Warn, c.WarnsOnlyOfRejections = defaults.Enforce, true
+	}
+	if !slices.Contains(exemptions.Namespaces, metav1.NamespaceSystem) {
+		exemptions.Namespaces = append(exemptions.Namespaces, metav1.NamespaceSystem)
+	}
+	return c
 }
 
-// plugin returns the entry of Plugin in Admission, and adds it if it is missing.
-func (c *Config) plugin() *apiserverv1.AdmissionPluginConfiguration {
-	i := slices.IndexFunc(c.Admission.Plugins, func(p apiserverv1.AdmissionPluginConfiguration) bool { return p.Name == Plugin })
-	if i < 0 {
-		i = len(c.Admission.Plugins)
-		c.Admission.Plugins = append(c.Admission.Plugins, apiserverv1.AdmissionPluginConfiguration{Name: Plugin})
-	}
-	return &c.Admission.Plugins[i]
+// Enforced returns the policy of a namespace with these labels. An invalid level counts as restricted, and an invalid
+// version as the latest one.
+func Enforced(c podsecurityv1.PodSecurityConfiguration, labels map[string]string) api.LevelVersion {
+	level, _ := api.ParseLevel(cmp.Or(labels[api.EnforceLevelLabel], c.Defaults.Enforce, string(api.LevelPrivileged)))
+	version, _ := api.ParseVersion(cmp.Or(labels[api.EnforceVersionLabel], c.Defaults.EnforceVersion))
+	return api.LevelVersion{Level: level, Version: version}
 }
 
-func merge(path string) (Config, error) {
-	c, err := Read(path)
-	if err != nil || c.Overridden {
-		return c, err
-	}
-	plugin := c.plugin()
-	addDefaults(&c.PodSecurity)
-	raw, err := json.Marshal(c.PodSecurity)
-	plugin.Path, plugin.Configuration = "", &runtime.Unknown{Raw: raw}
-	return c, err
-}
-
-func addDefaults(c *podsecurityv1.PodSecurityConfiguration) {
-	c.SetGroupVersionKind(podsecurityv1.SchemeGroupVersion.WithKind("PodSecurityConfiguration"))
-	c.Defaults.Enforce = "baseline"
-	c.Defaults.Warn = cmp.Or(c.Defaults.Warn, "restricted")
-	c.Defaults.Audit = cmp.Or(c.Defaults.Audit, "restricted")
-	if !slices.Contains(c.Exemptions.Namespaces, metav1.NamespaceSystem) {
-		c.Exemptions.Namespaces = append(c.Exemptions.Namespaces, metav1.NamespaceSystem)
-	}
-}
-
-func readAdmission(path string) (c apiserverv1.AdmissionConfiguration, err error) {
-	const kind = "AdmissionConfiguration"
+// readPluginConfig accepts a file in upstream's legacy format, which has no entry for Plugin.
+func readPluginConfig(path string) (c podsecurityv1.PodSecurityConfiguration, err error) {
 	if path == "" {
-		c.SetGroupVersionKind(apiserverv1.SchemeGroupVersion.WithKind(kind))
 		return c, nil
 	}
-	if err := readYAML(path, &c); err != nil || c.Kind != kind {
-		return c, errors.Join(err, errors.New("the CIS profile needs a valid file of the kind "+kind))
-	}
-	for i, p := range c.Plugins {
-		if p.Path != "" && !filepath.IsAbs(p.Path) {
-			c.Plugins[i].Path = filepath.Join(filepath.Dir(path), p.Path)
-		}
-	}
-	return c, nil
-}
-
-func readYAML(path string, into any) error {
-	b, err := inputlimit.File.ReadFile(path)
+	text, err := inputlimit.File.ReadFile(path)
 	if err != nil {
-		return err
+		return c, err
 	}
-	return yamlfile.UnmarshalStrict(b, into)
+	var admission apiserverv1.AdmissionConfiguration
+	if err := yamlfile.Unmarshal(text, &admission); err != nil {
+		return c, err
+	}
+	i := slices.IndexFunc(admission.Plugins, func(p apiserverv1.AdmissionPluginConfiguration) bool { return p.Name == Plugin })
+	if i < 0 {
+		return c, nil
+	}
+	switch entry := admission.Plugins[i]; {
+	case entry.Configuration != nil:
+		text = entry.Configuration.Raw
+	case entry.Path == "":
+		return c, nil
+	case filepath.IsAbs(entry.Path):
+		text, err = inputlimit.File.ReadFile(entry.Path)
+	default:
+		text, err = inputlimit.File.ReadFile(filepath.Join(filepath.Dir(path), entry.Path))
+	}
+	if err != nil {
+		return c, err
+	}
+	err = yamlfile.UnmarshalStrict(text, &c)
+	return c, err
 }

@@ -11,8 +11,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/api/security"
-	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/startcheck"
@@ -130,13 +128,7 @@ func checkStart(cfg peer.Config) error {
 	if id.Alone {
 		cfg = restoreDrillConfig(cfg)
 	}
-	if err := errors.Join(cfg.CheckPeerAddress(id.Address), startcheck.ListenAddresses(cfg), startcheck.AuditLog(cfg), checkSettings(cfg)); err != nil {
-		return err
-	}
-	if settings, _ := security.Load(cfg.StateDir); settings.Profile == security.CIS { // The start repairs a damaged copy.
-		_, err = podsecurity.Merge(cfg.AdmissionConfig)
-	}
-	return err
+	return errors.Join(cfg.CheckPeerAddress(id.Address), startcheck.ListenAddresses(cfg), startcheck.AuditLog(cfg), checkSettings(cfg))
 }
 
 // checkSettings runs the checks with which Run begins, and those that the API server makes later.

@@ -69,7 +69,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
 	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
 	p.status = status.New(local, all, p.leader.Status)
-	p.security.Connect(hardeningDependencies(local, o.Options, p.certs))
+	p.security.Connect(hardeningDependencies(local, o.Options, p.certs, applications))
+	upgrades.Upgrades.ApplySecurityDefaults = p.security.FinishUpgrade
 	backups := access.New(local)
 	backups.Ceph = storage
 	restores := restore.New(local, backups)

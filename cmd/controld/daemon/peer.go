@@ -17,7 +17,6 @@ import (
 	"k8s.io/component-base/metrics/legacyregistry"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
@@ -121,15 +120,15 @@ func (o Options) nextStart() error {
 	return err
 }
 
-// nextStartWith returns the configuration error that would keep this peer from starting with the given settings.
-func (o Options) nextStartWith(p *feature.Peer, s security.Settings) (err error) {
+// checkNextStart returns the configuration error that would keep this peer from starting again.
+func (o Options) checkNextStart(p *feature.Peer) (err error) {
 	cfg := p.Config
 	if o.Load != nil {
 		if cfg, err = o.Load(); err != nil {
 			return err
 		}
 	}
-	if err := checkWithProfile(cfg, s); err != nil {
+	if err := checkSettings(cfg); err != nil {
 		return err
 	}
 	return cfg.CheckPeerAddress(p.Identity.Address)

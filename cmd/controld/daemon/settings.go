@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/api/security"
-	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
@@ -37,9 +35,9 @@ func (p *Peer) settingsFeature(o Options, secrets *secretstore.Store) feature.Fe
 		Secrets: secrets, Raft: local.Raft, Operations: local.Operations, Live: local.Live, DrainWrites: p.security.DrainWrites,
 		Ready: local.Readiness.Ready, Waiting: local.Readiness.Waiting, HasLeader: func() bool { return local.Readiness.CheckLeader() == nil },
 		Encrypts:       func() bool { return local.Security().Hardened() },
-		Check:          func(cfg peer.Config) error { return checkWithProfile(cfg, local.Security()) },
+		Check:          checkSettings,
 		CheckIgnored:   func(cfg peer.Config) error { cfg.EncryptionConfig = ""; return checkIgnored(cfg, "") },
-		CheckNextStart: func() error { return o.nextStartWith(local, local.Security()) },
+		CheckNextStart: func() error { return o.checkNextStart(local) },
 		SetDefaultPool: func(ctx context.Context, addresses []string, onlyIfMissing bool) error {
 			return addresspool.SetDefault(ctx, p.api, addresses, onlyIfMissing)
 		},
@@ -65,15 +63,6 @@ func (p *Peer) followReloads(ctx context.Context, o Options) error {
 			p.local.Log.ErrorContext(journal.WithoutDeduplication(ctx), "configuration not reloaded", "error", peer.WithOwnershipHint(err, p.local.Config.StateDir))
 		}
 	}
-}
-
-// checkWithProfile returns the error with which a peer that has these security settings would refuse cfg.
-func checkWithProfile(cfg peer.Config, s security.Settings) error {
-	if err := checkSettings(cfg); err != nil || s.Profile != security.CIS {
-		return err
-	}
-	_, err := podsecurity.Merge(cfg.AdmissionConfig)
-	return err
 }
 
 func (p *Peer) siteRecord() (*siteconfig.Record, error) {

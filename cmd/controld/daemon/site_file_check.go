@@ -2,18 +2,15 @@ package daemon
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/api/security"
-	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 )
 
 // CheckSiteSettingsForInit reports why the first peer of a new cluster would refuse cfg.SiteConfig, or ignore a part of
 // its files. The caller has installed those files for itself, so the check does not run as the service's user. It sets the
 // feature gates of the process, so only a command may call it.
-func CheckSiteSettingsForInit(cfg peer.Config, emulatedVersion string, profile security.Profile) error {
+func CheckSiteSettingsForInit(cfg peer.Config, emulatedVersion string) error {
 	minor, err := kubeversion.Parse(emulatedVersion)
 	if err != nil || kubeversion.CheckPeer(kubeversion.Built, minor) != nil {
 		minor = kubeversion.Built // The version is unset, or the command rejects it.
@@ -23,14 +20,5 @@ func CheckSiteSettingsForInit(cfg peer.Config, emulatedVersion string, profile s
 		return err
 	}
 	cfg = withoutPendingFiles(cfg)
-	if err := errors.Join(checkSettings(cfg), checkIgnored(cfg, "")); err != nil {
-		return err
-	}
-	if profile != security.CIS {
-		return nil
-	}
-	if _, err := podsecurity.Merge(cfg.AdmissionConfig); err != nil {
-		return fmt.Errorf("admissionConfig: %w", err)
-	}
-	return nil
+	return errors.Join(checkSettings(cfg), checkIgnored(cfg, ""))
 }

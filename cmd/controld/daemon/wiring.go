@@ -9,10 +9,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/component-base/metrics/legacyregistry"
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
-	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/controllers"
@@ -78,13 +78,14 @@ func newEncryption(p *feature.Peer, cas *certs.Manager, quota int64) *encryption
 	return &encryption.Manager{Keyring: keyring, ChangeDocument: cas.Rotator.Change, Leading: p.Raft.IsLeader, Operations: p.Operations, OperatorConfig: p.Config.EncryptionConfig, Quota: quota, Log: p.Log}
 }
 
-func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager) hardening.Dependencies {
+func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager, applications *applicationspeer.Manager) hardening.Dependencies {
 	return hardening.Dependencies{
 		Version: p.Version, Records: p.Records, Raft: p.Raft,
 		Ready: p.Readiness.Ready, Kube: p.API.CachedNodesAndPods, Operations: p.Operations,
 		AdmissionConfig: p.Config.AdmissionConfig, PodSecurityDisabled: slices.Contains(p.Config.DisableAdmissionPlugins, podsecurity.Plugin),
-		CheckNextStart: func(s security.Settings) error { return o.nextStartWith(p, s) },
+		CheckNextStart: func() error { return o.checkNextStart(p) },
 		PrepareAPI:     p.API.PrepareHardening, HasRecoveryKey: cas.HasRecoveryKey,
+		ApplicationObjects: applications.Objects, APIMetrics: legacyregistry.DefaultGatherer,
 	}
 }
 
@@ -97,7 +98,7 @@ func (p *Peer) newMinorUpgrade(o Options, applications *applicationspeer.Manager
 			return snapshotkeys.Decrypter(ctx, local.Config, nil, nil)
 		},
 		UpgradePlan: upgrades.Upgrades.PlanVersion, DrainWrites: p.security.DrainWrites,
-		CheckNextStart: func() error { return o.nextStartWith(local, local.Security()) },
+		CheckNextStart: func() error { return o.checkNextStart(local) },
 		Snapshot: func(ctx context.Context) (string, error) {
 			file, err := p.snapshots.SaveCurrent(ctx)
 			return filepath.Join(local.Config.SnapshotDirectory, file.Name), err

@@ -74,11 +74,10 @@ func PrintSecurityStatus(w io.Writer, s *peer.SecurityStatus) {
 	if s == nil {
 		return
 	}
-	if !s.Settings.Hardened() {
-		fmt.Fprintln(w, "security: this cluster has the defaults of an earlier release: run `controld harden` (preview it with --dry-run)")
-		return
-	}
 	fmt.Fprintf(w, "security: %s\n", s.Settings)
+	for _, note := range s.PodSecurityNotes() {
+		fmt.Fprintf(w, "note: %s\n", note)
+	}
 	if len(s.Pending) > 0 {
 		fmt.Fprintf(w, "note: the security settings are not yet applied on %s\n", peer.SummarizeHosts(s.Pending))
 	}

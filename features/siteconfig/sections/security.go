@@ -64,11 +64,8 @@ func (p *planner) planSecurity(want *Security) {
 func (p *planner) addHardening(request securityapi.HardenRequest, changed differences) {
 	client, previous := securityapi.NewClient(p.admin), p.have.security.Settings
 	step := Step{Key: "security", Description: "change " + changed.String(), Effects: "The peers restart one at a time, and then every noded. Pods keep running."}
-	if !previous.Hardened() {
-		step.Effects += " Only a restore undoes the first hardening of a cluster."
-	}
 	if request.Profile == security.CIS && previous.Profile != security.CIS {
-		step.Effects += " Pod Security may reject new pods: `controld harden --profile cis --dry-run` lists the workloads."
+		step.Effects += " Pods get a seccomp profile and a PID limit: `controld harden --profile cis --dry-run` lists the workloads."
 	}
 	step.Check = func(ctx context.Context) error {
 		preview := request

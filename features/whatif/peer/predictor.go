@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
@@ -129,18 +128,18 @@ func (p *Predictor) Simulate() (*simulation.Simulation, error) {
 	if err != nil || slices.Contains(p.Config.DisableAdmissionPlugins, podsecurity.Plugin) {
 		return sim, err
 	}
-	load := podsecurity.Read
-	if p.Security().Profile == security.CIS {
-		load = podsecurity.Merge
-	}
-	config, err := load(p.Config.AdmissionConfig)
+	config, err := podsecurity.Load(p.Config.AdmissionConfig, p.Security().Profile)
 	if err != nil { // The file may have been edited since the start. That must not stop the autoscaler.
-		p.Log.Debug("cannot read the Pod Security defaults; simulating only the namespaces' labels", "err", err)
+		p.Log.Debug("cannot read the operator's Pod Security settings; simulating those of the profile", "err", err)
 	}
-	checker, err := podsecurity.NewChecker(config.PodSecurity, sim.Initial().Namespaces)
+	enforcement, err := podsecurity.ReadEnforcement(p.Store)
 	if err != nil {
 		return nil, err
 	}
+	if !config.Overridden && !enforcement.IsOn() {
+		config.PodSecurity.Defaults.Enforce = ""
+	}
+	checker := podsecurity.NewChecker(config.PodSecurity, sim.Initial().Namespaces)
 	sim.SetPodSecurity(checker.Rejection)
 	return sim, nil
 }

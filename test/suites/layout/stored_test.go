@@ -31,7 +31,6 @@ var (
 	// notStored are names that look like Tripod's stored data, with what they are instead.
 	notStored = map[string]string{
 		"/tripod/fencing0":    "the end of a key range",
-		"admission.json":      "a temporary file of the API server",
 		"backup-site":         "the temporary files of a running backup",
 		"/etc/ceph/ceph.conf": "Ceph's",
 		"bcrypt.py":           "an empty Python module for the manager of Ceph",

@@ -114,6 +114,20 @@ func createPlugin(plugins *admission.Plugins, name string, config io.Reader) (ad
 	return recorder.created, nil // A later error only says that the plugin has no clients.
 }
 
+// ReplaceConfig returns a registry of the same plugins, in which one plugin gets config instead of its entry in the file.
+func ReplaceConfig(plugins *admission.Plugins, plugin string, config []byte) *admission.Plugins {
+	replaced := admission.NewPlugins()
+	for _, name := range plugins.Registered() {
+		replaced.Register(name, func(entry io.Reader) (admission.Interface, error) {
+			if name == plugin {
+				entry = bytes.NewReader(config)
+			}
+			return createPlugin(plugins, name, entry)
+		})
+	}
+	return replaced
+}
+
 func checkPlugin(plugins *admission.Plugins, name string, config io.Reader) error {
 	if name == "PodSecurity" { // This plugin validates its configuration only once it has clients.
 		loaded, err := load.LoadFromReader(config)

@@ -16,7 +16,7 @@ const (
 // workloadControls is sections 5.2 to 5.6.
 var workloadControls = []control{
 	{"5.2.1", manual, "Admission control restricts pods", onPeers(podAdmissionActive),
-		"Run `controld harden --profile cis`, and check that disableAdmissionPlugins and admissionConfig in `controld config` leave PodSecurity in effect."},
+		"Check that disableAdmissionPlugins and admissionConfig in `controld config` leave PodSecurity in effect."},
 	{"5.2.2", manual, "Few namespaces admit privileged containers", enforcesLevel(levelBaseline), fixBaseline},
 	{"5.2.3", manual, "Few namespaces admit pods with hostPID", enforcesLevel(levelBaseline), fixBaseline},
 	{"5.2.4", manual, "Few namespaces admit pods with hostIPC", enforcesLevel(levelBaseline), fixBaseline},

@@ -6,4 +6,7 @@
 //
 // Each peer stores a report of the settings that it runs with. It marks the report when it takes the disruption lock,
 // and clears the mark when it serves again. A peer that does not come back halts the rollout.
+//
+// The leader migrates the state of an earlier release once all peers are upgraded. It exempts the namespaces that need it,
+// turns the default Pod Security level on, and replaces the legacy profile with the standard one.
 package hardening

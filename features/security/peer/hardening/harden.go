@@ -71,7 +71,7 @@ func (m *Manager) storeSettings(ctx context.Context, previous, want security.Set
 		}
 		return err
 	}
-	m.log.Info("an operator changed the security settings", "from", previous.String(), "to", want.String())
+	m.log.Info("the security settings were changed", "from", previous.String(), "to", want.String())
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (m *Manager) preflight(ctx context.Context, want security.Settings) (blocke
 	if conflict := m.deps.Operations.Check(ctx, operation.Hardening); conflict != nil {
 		return []string{conflict.Error()}, nil //nolint:nilerr // The other checks would report the hosts that are restarting.
 	}
-	if err := m.deps.CheckNextStart(want); err != nil {
+	if err := m.deps.CheckNextStart(); err != nil {
 		blockers = append(blockers, fmt.Sprintf("peer %s would not start again: %v", m.identity.Name, err))
 	}
 	peers, err := m.observePeers(ctx)

@@ -6,16 +6,20 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
@@ -47,8 +51,8 @@ type Dependencies struct {
 	// Kube returns an API client, and all nodes and pods from the informer caches.
 	Kube       func() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error)
 	Operations *operations.Registry
-	// CheckNextStart returns an error if this peer would not start with the given settings.
-	CheckNextStart func(security.Settings) error
+	// CheckNextStart returns an error if this peer would not start again.
+	CheckNextStart func() error
 	// PrepareAPI is apiserver.Server.PrepareHardening.
 	PrepareAPI func(ctx context.Context, dryRun bool) error
 	// HasRecoveryKey reports whether a recovery key can decrypt the cluster's sealed document.
@@ -56,6 +60,10 @@ type Dependencies struct {
 	// AdmissionConfig and PodSecurityDisabled come from the settings that this peer runs with.
 	AdmissionConfig     string
 	PodSecurityDisabled bool
+	// ApplicationObjects returns the objects in the manifests of all applications.
+	ApplicationObjects func(context.Context) ([]*unstructured.Unstructured, error)
+	// APIMetrics has the metrics of this peer's API server.
+	APIMetrics prometheus.Gatherer
 }
 
 // Manager holds the security settings of this peer. It is safe for concurrent use after Connect.
@@ -68,6 +76,8 @@ type Manager struct {
 	active  atomic.Pointer[security.Settings]
 	settled atomic.Bool // active is final
 	writes  writeDrain
+	// enforcing serializes the calls of enforceBaseline.
+	enforcing sync.Mutex
 }
 
 // Open loads this peer's copy of the settings.
@@ -102,12 +112,14 @@ func (m *Manager) Settle(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if version.Revision != 0 || !m.createsCluster() || !m.Active().Hardened() {
+		attempt, cancel := context.WithTimeout(ctx, storeTimeout)
+		if version.Revision == 0 && m.createsCluster() && m.Active().Hardened() {
+			err = m.deps.Records.Write(attempt, map[string]any{security.Key: security.NewRecord(m.Active()), podsecurity.BaselineKey: baselineRecord}, version)
+		} else if err = m.forgetOutdatedBaseline(attempt); err == nil {
+			cancel()
 			m.adopt(s)
 			return nil
 		}
-		attempt, cancel := context.WithTimeout(ctx, storeTimeout)
-		err = m.deps.Records.Write(attempt, map[string]any{security.Key: security.NewRecord(m.Active())}, version)
 		cancel()
 		if err != nil {
 			m.log.Warn("cannot store the security settings; retrying", "error", err)
@@ -120,7 +132,7 @@ func (m *Manager) Settle(ctx context.Context) error {
 
 func (m *Manager) adopt(s security.Settings) {
 	if m.Active().Hardened() && !s.Hardened() {
-		m.log.Warn("the store was restored from a snapshot of a cluster that was not hardened; run `controld harden`")
+		m.log.Warn("the store was restored from a snapshot of a cluster that was not hardened; the leader hardens it again")
 	}
 	if err := security.Sync(m.stateDir, s); err != nil {
 		m.log.Warn("cannot save the local copy of the security settings", "error", err)
@@ -155,18 +167,28 @@ func (m *Manager) catchUp(ctx context.Context) error {
 
 // Feature rolls out changes of the security settings. Connect must have been called.
 func (m *Manager) Feature() feature.Feature {
+	migration := feature.ReadyAtOnce("security defaults", m.migrate)
+	migration.Unused = m.isMigrated
 	return feature.Feature{
-		Tasks:        []feature.Task{{Name: "security settings", Run: m.Run}},
+		Tasks:        []feature.Task{{Name: "security settings", Run: m.Run}, {Name: "stale tokens", Run: m.watchStaleTokens, Scope: feature.NotInDrill}},
+		LeaderTasks:  []feature.LeaderTask{migration},
 		Routes:       m.Routes(),
 		NodeSettings: m.AddNodeSettings,
 		Operations:   feature.Operations{operation.Hardening: m.Unfinished},
-		Check: func(_ context.Context, s *peer.Status) []health.Warning {
+		Check: func(ctx context.Context, s *peer.Status) []health.Warning {
 			current, err := m.Status()
 			if err != nil {
 				return []health.Warning{feature.Unchecked("", "the security settings", err)}
 			}
 			s.Security = &current
-			return nil
+			if m.identity.Alone { // A restore drill has no leader's tasks.
+				return nil
+			}
+			warnings, err := m.checkDefaults(ctx, s.Security)
+			if err != nil {
+				return []health.Warning{feature.Unchecked("", "the security defaults", err)}
+			}
+			return feature.AddProblems(s, warnings)
 		},
 	}
 }

@@ -16,6 +16,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/fake"
 
@@ -42,12 +43,14 @@ func must(t *testing.T, err error) {
 
 // fakeCluster has peers named a, b, c and so on, which share one store. The peer a is the leader.
 type fakeCluster struct {
-	t        *testing.T
-	records  records.Store
-	peers    []raftfsm.PeerStatus
-	managers []*Manager
-	nodes    []*corev1.Node
-	kube     kubernetes.Interface
+	t         *testing.T
+	records   records.Store
+	peers     []raftfsm.PeerStatus
+	managers  []*Manager
+	nodes     []*corev1.Node
+	kube      kubernetes.Interface
+	pods      []*podtable.Row
+	manifests []*unstructured.Unstructured
 }
 
 func newFakeCluster(t *testing.T, size int) *fakeCluster {
@@ -83,12 +86,13 @@ func (c *fakeCluster) start(i int, stateDir string, phase peer.Phase) {
 	m.Connect(Dependencies{
 		Version: "new", Records: c.records, Raft: c, Ready: func() bool { return true },
 		Kube: func() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error) {
-			return c.kube, c.nodes, nil, nil
+			return c.kube, c.nodes, c.pods, nil
 		},
-		CheckNextStart: func(security.Settings) error { return nil },
-		PrepareAPI:     func(context.Context, bool) error { return nil },
-		HasRecoveryKey: func() bool { return true },
-		Operations:     &operations.Registry{Self: member.Name, Records: c.records, Raft: c, Sources: map[operation.Kind]operations.Source{operation.Hardening: m.Unfinished}},
+		CheckNextStart:     func() error { return nil },
+		ApplicationObjects: func(context.Context) ([]*unstructured.Unstructured, error) { return c.manifests, nil },
+		PrepareAPI:         func(context.Context, bool) error { return nil },
+		HasRecoveryKey:     func() bool { return true },
+		Operations:         &operations.Registry{Self: member.Name, Records: c.records, Raft: c, Sources: map[operation.Kind]operations.Source{operation.Hardening: m.Unfinished}},
 	})
 	must(c.t, m.Settle(c.t.Context()))
 	_, err = m.rollout().Reconcile(c.t.Context())
@@ -225,7 +229,7 @@ func TestStatus_NamesPendingHostsWithReasons(t *testing.T) {
 		reportingNode(t, "off", corev1.ConditionUnknown, security.NodeReport{}),
 	}
 	c.harden(securityapi.HardenRequest{})
-	c.managers[1].deps.CheckNextStart = func(security.Settings) error { return errors.New("bad key") }
+	c.managers[1].deps.CheckNextStart = func() error { return errors.New("bad key") }
 	if c.restarts(1) {
 		t.Error("a peer with an invalid configuration restarts")
 	}

@@ -3,15 +3,13 @@ package hardening
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
-	podsecurityapi "k8s.io/pod-security-admission/api"
 
+	"github.com/tripod-cluster/tripod/api/security"
 	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
@@ -32,7 +30,7 @@ func (m *Manager) previewCIS(ctx context.Context, r *securityapi.HardenResult) e
 	if err != nil {
 		return err
 	}
-	admission, err := podsecurity.Merge(m.deps.AdmissionConfig)
+	admission, err := podsecurity.Load(m.deps.AdmissionConfig, security.CIS)
 	if err != nil {
 		return err
 	}
@@ -82,20 +80,11 @@ func affectedWorkloads(index workloadIndex, pods []*podtable.Row, checks map[str
 
 // newPodSecurityCheck evaluates the default level with the admission plugin's own checks.
 func newPodSecurityCheck(ctx context.Context, kube kubernetes.Interface, c podsecurity.Config) (workloadCheck, error) {
-	namespaces, err := kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("list namespaces: %w", err)
-	}
-	var withDefaultLevel []*corev1.Namespace
-	for _, ns := range namespaces.Items {
-		if ns.Labels[podsecurityapi.EnforceLevelLabel] == "" {
-			withDefaultLevel = append(withDefaultLevel, &ns)
-		}
-	}
-	checker, err := podsecurity.NewChecker(c.PodSecurity, withDefaultLevel)
+	namespaces, err := listWithDefaultLevel(ctx, kube)
 	if err != nil {
 		return nil, err
 	}
+	checker := podsecurity.NewChecker(c.PodSecurity, namespaces)
 	return func(w workload) string {
 		if reason := checker.Rejection(w.object.GetNamespace(), &w.template.ObjectMeta, &w.template.Spec); reason != "" {
 			return "new pods are rejected: " + reason

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -46,12 +47,15 @@ func (m *Manager) observeRollout() (operations.Observation, error) {
 	return operations.Observation{
 		Outdated: m.Active() != want, Step: m.identity.ID, Guards: []records.Version{version},
 		Report: func(restarting bool, problem string) any {
-			return peerReport{Format: security.Format, Version: m.deps.Version, Settings: m.Active(), Restarting: restarting, Problem: problem}
+			return peerReport{
+				Format: security.Format, Version: m.deps.Version, Settings: m.Active(), Restarting: restarting, Problem: problem,
+				PeerSupport: podsecurity.PeerSupport{EnforcesBaseline: true},
+			}
 		},
 		Progress: func(id string) operations.Progress {
 			return operations.ProgressOf(reports[id].Settings != want, reports[id].Restarting)
 		},
-		CheckNextStart: func() error { return m.deps.CheckNextStart(want) },
+		CheckNextStart: m.deps.CheckNextStart,
 		Prepare: func(context.Context) error {
 			// With the new copy, the etcd port never opens with the previous settings. Settle reports a failure to save it.
 			_ = security.Sync(m.stateDir, want)

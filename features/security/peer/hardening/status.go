@@ -8,6 +8,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -22,6 +23,7 @@ type peerReport struct {
 	Restarting bool `json:"restarting,omitempty"`
 	// Problem says why the peer cannot restart.
 	Problem string `json:"problem,omitempty"`
+	podsecurity.PeerSupport
 }
 
 // AppliedByAllPeers reports whether the cluster is hardened and every peer runs with its current settings.
