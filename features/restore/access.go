@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -9,18 +8,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 )
-
-const enforceLabel = "pod-security.kubernetes.io/enforce"
-
-func checkPodSecurityLevel(_ *planner, s *Step) {
-	level := func(namespace *object) string {
-		labels := namespace.GetLabels()
-		return cmp.Or(labels[enforceLabel], "default") + ":" + cmp.Or(labels[enforceLabel+"-version"], "latest")
-	}
-	if s.Action == Revert && level(s.saved) != level(s.live) {
-		s.warn("its enforced Pod Security level changes from %s to %s: set the label %s again if the newer level should stay", level(s.live), level(s.saved), enforceLabel)
-	}
-}
 
 func checkServiceAccount(p *planner, s *Step) {
 	if s.Action == Create && p.namespaceSurvived() {

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -120,9 +121,8 @@ func (p *Plan) planPodSecurity() error {
 			return fmt.Errorf("decode %q: %w", s.Ref, err)
 		}
 		admits := func(labels map[string]string) bool {
-			// Without labels, the cluster's default applies, which only a dry run shows.
 			levels, _ := podsecurity.PolicyToEvaluate(labels, podsecurity.Policy{
-				Enforce: podsecurity.LevelVersion{Level: podsecurity.LevelPrivileged, Version: podsecurity.LatestVersion()},
+				Enforce: podsecurity.LevelVersion{Level: podsecurity.LevelBaseline, Version: podsecurity.LatestVersion()},
 			})
 			return policy.AggregateCheckResults(evaluator.EvaluatePod(levels.Enforce, &pod.ObjectMeta, &pod.Spec)).Allowed
 		}
@@ -131,7 +131,8 @@ func (p *Plan) planPodSecurity() error {
 			s.needsNamespaceWrite = isWritten && labels[enforceLabel] != ""
 		case isCreated, admits(live.GetLabels()):
 			s.skips = append(s.skips, admissionskip.PodSecurity)
-			s.warn("it violates the namespace's Pod Security level %s, which is enforced for all other pods", labels[enforceLabel])
+			s.warn("it violates the namespace's Pod Security level %s, which is enforced for all other pods", cmp.Or(labels[enforceLabel], "baseline"))
+		case labels[enforceLabel] == "": // The operator may have set another default, which only a dry run shows.
 		default:
 			s.cancel("it violates the namespace's Pod Security level %s: lower that level, and restore the pod with --include", labels[enforceLabel])
 		}

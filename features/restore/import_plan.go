@@ -185,7 +185,7 @@ func (p *importPlanner) planNamespace(ctx context.Context, namespace *object) er
 	if err != nil {
 		return err
 	}
-	seen := map[string]bool{}
+	seen, selected, exemptedFor := map[string]bool{}, slices.Clone(objects), ""
 	for len(objects) > 0 {
 		o := objects[0]
 		if objects = objects[1:]; seen[idOf(o)] {
@@ -204,11 +204,17 @@ func (p *importPlanner) planNamespace(ctx context.Context, namespace *object) er
 			}
 			// A converted object comes first, and so replaces the original if a Helm release owns that.
 			further := p.convert(step)
+			if o == namespace {
+				exemptedFor = p.exemptImportedNamespace(step.saved, selected)
+			}
 			objects = slices.Concat(further, needed.follow(further), objects)
 			if step.live, err = p.target.lookUp(ctx, step.saved); err != nil {
 				return fmt.Errorf("read %s: %w", step.Ref, err)
 			}
 			step.chooseImportAction(name, held[idOf(o)], copied[idOf(o)])
+			if o == namespace {
+				step.warnOfExemption(exemptedFor)
+			}
 		}
 		isDependency := o != namespace && o.GetNamespace() != name
 		if isDependency && step.Action == Keep && step.Warning == "" && copied[idOf(o)] == nil && isKubernetesDefault(step.live) {

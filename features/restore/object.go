@@ -81,6 +81,8 @@ type State struct {
 	trash *trashapi.Listing
 	// records has the import records of an unstarted namespace. Only the saved state has them.
 	records map[recordType][]*object
+	// exemptedFor describes the workload for which the Namespace got its Pod Security label. Only the saved state has it.
+	exemptedFor string
 	// unserved has the kinds in the snapshot that the API does not serve, with their API versions.
 	unserved map[string]string
 	// unreadable has the reason for each object that could not be read. A Ref without a name stands for a whole kind.

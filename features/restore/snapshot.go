@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/kubernetes/scheme"
 
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 )
 
@@ -49,7 +50,8 @@ func CheckName(namespace string) error {
 
 // ReadSnapshot verifies a snapshot file and returns the state of one namespace in it.
 func ReadSnapshot(ctx context.Context, source Source, namespace string) (*State, error) {
-	values, err := source.scan(ctx, namespace)
+	var enforcement podsecurity.Enforcement
+	values, err := source.scan(ctx, namespace, &enforcement)
 	if err != nil {
 		return nil, err
 	}
@@ -76,6 +78,9 @@ func ReadSnapshot(ctx context.Context, source Source, namespace string) (*State,
 		state.objects[refOf(o)] = o
 	}
 	state.dropGenerated()
+	if !enforcement.IsOn() {
+		state.exemptSavedNamespace()
+	}
 	for _, name := range state.volumeNames() {
 		stored := values[volumePrefix+name]
 		if stored == nil {
@@ -107,10 +112,12 @@ func (s Source) Namespaces(ctx context.Context) ([]string, error) {
 }
 
 // scan returns the latest values of the namespace's objects and import records, the PersistentVolumes and the sealed document.
-func (s Source) scan(ctx context.Context, namespace string) (map[string][]byte, error) {
+// It shows all keys to enforcement.
+func (s Source) scan(ctx context.Context, namespace string, enforcement *podsecurity.Enforcement) (map[string][]byte, error) {
 	values, size := map[string][]byte{}, 0
 	tooLarge := fmt.Errorf("namespace %s and the PersistentVolumes take more than %d MiB in the snapshot: restore the snapshot on a spare host with --alone, and copy the objects from there", namespace, maxStoredBytes>>20)
 	_, err := etcddb.Scan(s.Path, etcddb.Options{SkipHashCheck: s.SkipHashCheck}, func(kv *mvccpb.KeyValue) error {
+		enforcement.Observe(kv)
 		key := string(kv.Key)
 		if key != s.DocumentKey && !strings.HasPrefix(key, volumePrefix) && !isInNamespace(key, namespace) && !isRecordKey(key, namespace) {
 			return ctx.Err()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/api/security"
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/features/restore/restorestate"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -31,7 +32,7 @@ func currentSecurity(stateDir string, replaced *store.Store) security.Settings {
 }
 
 // addedSecurity says what a restored cluster has that its snapshot lacks.
-type addedSecurity struct{ hardening, cis bool }
+type addedSecurity struct{ hardening, baseline bool }
 
 // keepSecuritySettings gives s the stricter of its own and the current security settings, unless the operator rolls
 // them back. replaced may be nil.
@@ -41,14 +42,22 @@ func (o *RestoreOptions) keepSecuritySettings(s, replaced *store.Store, printf f
 	if _, err := (records.Store{Local: s}).Get(security.Key, &snapshot); err != nil {
 		return added, fmt.Errorf("read the snapshot's security settings: %w: try another snapshot", err)
 	}
+	enforcement, err := podsecurity.ReadEnforcement(s)
+	if err != nil {
+		return added, err
+	}
+	added.baseline = !enforcement.IsOn()
 	stricter := snapshot.Stricter(current)
+	if added.baseline && (o.RollBackSecurity || stricter.Profile != security.CIS) {
+		printf("The snapshot is from before Pod Security was enforced. The cluster exempts the namespaces whose workloads need that,\nand `controld status` lists them.\n")
+	}
 	switch {
 	case !current.Hardened() || snapshot.Settings == current:
 		return added, nil
 	case o.RollBackSecurity || stricter == snapshot.Settings:
 		printf("The security settings return to those of the snapshot. `controld harden` changes them afterwards.\n  current:  %s\n  snapshot: %s\n", current, snapshot.Settings)
 		if !snapshot.Hardened() {
-			printf("Until then, the cluster does not encrypt Secrets with its own key, and copies of the current admin kubeconfig have no\npermissions. Each peer reissues its own admin kubeconfig.\n")
+			printf("The cluster replaces the legacy profile within minutes, unless `controld status` names an obstacle. Until then, it does not\nencrypt Secrets with its own key, and copies of the current admin kubeconfig have no permissions. Each peer reissues its own.\n")
 		}
 		return added, nil
 	}
@@ -58,7 +67,7 @@ func (o *RestoreOptions) keepSecuritySettings(s, replaced *store.Store, printf f
 	if err != nil {
 		return added, err
 	}
-	added = addedSecurity{hardening: !snapshot.Hardened(), cis: stricter.Profile == security.CIS && snapshot.Profile != security.CIS}
+	added.hardening = !snapshot.Hardened()
 	return added, putKey(s, security.Key, value)
 }
 
@@ -68,7 +77,7 @@ func (o *RestoreOptions) keepRevocations(ctx context.Context, s, replaced *store
 		printf("Roles, bindings, ServiceAccounts and Pod Security labels return to the snapshot, with any access that was revoked since.\n")
 		return nil
 	}
-	changes, err := restorestate.KeepRevocations(ctx, s, replaced, keys, added.cis)
+	changes, err := restorestate.KeepRevocations(ctx, s, replaced, keys, added.baseline)
 	printList(printf, "This access was removed after the snapshot, and is withheld. To get some of it back, grant it again with kubectl.\n"+
 		"To get all of it back, restore with "+rollBackSecurityFlag, changes.Withheld)
 	printList(printf, "This access was removed too, but returns because restored workloads or the cluster need it", changes.Needed)

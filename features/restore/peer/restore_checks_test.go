@@ -279,7 +279,7 @@ func (o outcome) checkRestrictions(order []ref) (problems []string) {
 		values := flatten(pod)
 		for restriction, isViolated := range map[string]bool{
 			"a LimitRange":         limitsContainers && values["spec.containers[0].resources.limits.cpu"] == "",
-			"Pod Security":         level == "baseline" && values["spec.hostPID"] == "true",
+			"Pod Security":         level != "privileged" && values["spec.hostPID"] == "true",
 			"the admission policy": field(o.after[ref{Kind: "ConfigMap", Name: "a"}], "data", "risky") == "deny" && pod.GetLabels()["risky"] == "r1",
 		} {
 			if isViolated {

@@ -169,7 +169,9 @@ func (s scenario) populate() {
 		must(s.t, s.create(s.t, s.object("PersistentVolume", s.namespace+"-"+name,
 			"spec: {accessModes: [ReadWriteOnce], capacity: {storage: 3Gi}, hostPath: {path: /unused}}")))
 	}
-	s.createNamespace(s.object("Namespace", s.namespace, ""))
+	namespace := s.object("Namespace", s.namespace, "")
+	namespace.SetLabels(map[string]string{enforceLabel: "privileged"})
+	s.createNamespace(namespace)
 	rank := map[string]int{"ServiceAccount": -2, "Pod": -1, "LimitRange": 1, "ResourceQuota": 2}
 	kinds := slices.SortedFunc(maps.Keys(generators), func(a, b string) int { return cmp.Or(rank[a]-rank[b], cmp.Compare(a, b)) })
 	var created []ref

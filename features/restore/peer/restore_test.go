@@ -93,7 +93,7 @@ func (c *cluster) setLabel(t *testing.T, namespace, key, value string) {
 // savedWithOldPod saves a namespace whose privileged pod "a" is older than its level restricted.
 func (c *cluster) savedWithOldPod(t *testing.T) (self ref, snapshot *namespacerestore.State) {
 	self = ref{Kind: "Namespace", Name: c.newNamespaceName()}
-	c.createForTest(t, "", "{apiVersion: v1, kind: Namespace, metadata: {name: "+self.Name+"}}")
+	c.createForTest(t, "", "{apiVersion: v1, kind: Namespace, metadata: {name: "+self.Name+", labels: {"+enforceLabel+": privileged}}}")
 	c.settle(t, self.Name)
 	must(t, c.create(t, parse(t, self.Name, "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostPID: true, containers: [{name: c, image: web}]}}")))
 	c.setLabel(t, self.Name, enforceLabel, "restricted")

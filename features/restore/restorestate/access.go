@@ -35,14 +35,14 @@ type AccessChanges struct {
 var essentialGroups = []string{user.SystemPrivilegedGroup, admincredential.Group}
 
 // KeepRevocations removes from restored the access that was revoked between the snapshot and replaced: subjects of
-// bindings, rules of roles, and tokens of ServiceAccounts. It also keeps stricter Pod Security labels. addsCIS says that
-// restored has the CIS profile and the snapshot had not. A namespace without a label then takes its current one, which
-// may exempt it from that profile.
+// bindings, rules of roles, and tokens of ServiceAccounts. It also keeps stricter Pod Security labels. addsBaseline says that
+// the snapshot is from before the default level was enforced. A namespace without a label then takes its current one, which
+// may exempt it from that level.
 //
 // The objects of a namespace that was deleted return unchanged. So do the grants to essentialGroups, and to a
 // ServiceAccount whose workload was deleted or got other images. It does nothing if replaced is the state of another
 // cluster. It continues after errors, and an object that replaced has but that cannot be read counts as deleted.
-func KeepRevocations(ctx context.Context, restored, replaced *store.Store, keys Keyring, addsCIS bool) (AccessChanges, error) {
+func KeepRevocations(ctx context.Context, restored, replaced *store.Store, keys Keyring, addsBaseline bool) (AccessChanges, error) {
 	c := &storageCodec{transformers: keys.Active.transformers}
 	if !c.sameCluster(ctx, restored, replaced) {
 		return AccessChanges{}, nil
@@ -52,7 +52,7 @@ func KeepRevocations(ctx context.Context, restored, replaced *store.Store, keys 
 		deletedNamespaces: map[string]bool{}, restoredAccounts: map[string]bool{}, usedSecrets: map[string]bool{},
 		amendedRoles: map[rbacName]*role{},
 	}
-	err := errors.Join(a.amendNamespaces(ctx, addsCIS), a.findNeeds(ctx), a.amendRBAC(ctx), a.amendServiceAccounts(ctx))
+	err := errors.Join(a.amendNamespaces(ctx, addsBaseline), a.findNeeds(ctx), a.amendRBAC(ctx), a.amendServiceAccounts(ctx))
 	return a.changes, err
 }
 
@@ -71,7 +71,7 @@ type accessAmender struct {
 	changes      AccessChanges
 }
 
-func (a *accessAmender) amendNamespaces(ctx context.Context, addsCIS bool) error {
+func (a *accessAmender) amendNamespaces(ctx context.Context, addsBaseline bool) error {
 	return forEachObject(ctx, a.storageCodec, a.restored, namespaceResource, func(kv *mvccpb.KeyValue, namespace *corev1.Namespace) error {
 		latest, current := &corev1.Namespace{}, getKey(a.replaced, string(kv.Key))
 		if current != nil {
@@ -81,11 +81,11 @@ func (a *accessAmender) amendNamespaces(ctx context.Context, addsCIS bool) error
 		}
 		if current == nil || latest.UID != namespace.UID || latest.DeletionTimestamp != nil {
 			a.deletedNamespaces[namespace.Name] = true
-			if !addsCIS || current == nil || namespace.Labels[podsecurity.EnforceLevelLabel] != "" {
+			if !addsBaseline || current == nil || namespace.Labels[podsecurity.EnforceLevelLabel] != "" {
 				return nil
 			}
 		}
-		kept := keepStricterPodSecurity(namespace, latest, addsCIS)
+		kept := keepStricterPodSecurity(namespace, latest, addsBaseline)
 		if len(kept) == 0 {
 			return nil
 		}

@@ -263,13 +263,13 @@ func TestProperty_KeepRevocations_PodSecurityIsNeverWeaker(t *testing.T) {
 			return labels
 		}
 		const key = namespacePrefix + "shop"
-		old, current, addsCIS := draw(), draw(), rapid.Bool().Draw(rt, "the CIS profile is newer")
+		old, current, addsBaseline := draw(), draw(), rapid.Bool().Draw(rt, "the default level is newer")
 		want := max(strictness(old), strictness(current))
-		if addsCIS && old[level] == "" && current[level] != "" {
+		if addsBaseline && old[level] == "" && current[level] != "" {
 			want = strictness(current)
 		}
 		restored, got := objects{key: shopNamespace(old)}.store(t), &corev1.Namespace{}
-		changes, err := KeepRevocations(t.Context(), restored, objects{key: shopNamespace(current)}.store(t), Keyring{}, addsCIS)
+		changes, err := KeepRevocations(t.Context(), restored, objects{key: shopNamespace(current)}.store(t), Keyring{}, addsBaseline)
 		if err != nil {
 			rt.Fatal(err)
 		}

@@ -9,17 +9,17 @@ import (
 	podsecurity "k8s.io/pod-security-admission/api"
 )
 
-// podSecurityLevels is ordered by strictness. Without a label, a namespace has the default of its profile, which is
-// privileged or baseline.
+// podSecurityLevels is ordered by strictness. Without a label, a namespace has the default level, which is baseline,
+// or privileged in an earlier release.
 var podSecurityLevels = []string{string(podsecurity.LevelPrivileged), "", string(podsecurity.LevelBaseline), string(podsecurity.LevelRestricted)}
 
 // keepStricterPodSecurity gives a namespace the Pod Security level and version of latest, in each mode in which those are
-// stricter. It describes the changes. addsCIS is that of KeepRevocations.
-func keepStricterPodSecurity(namespace, latest *corev1.Namespace, addsCIS bool) (kept []string) {
+// stricter. It describes the changes. addsBaseline is that of KeepRevocations.
+func keepStricterPodSecurity(namespace, latest *corev1.Namespace, addsBaseline bool) (kept []string) {
 	for _, level := range []string{podsecurity.EnforceLevelLabel, podsecurity.AuditLevelLabel, podsecurity.WarnLevelLabel} {
 		version := level + "-version"
 		order := slices.Index(podSecurityLevels, latest.Labels[level]) - slices.Index(podSecurityLevels, namespace.Labels[level])
-		if addsCIS && namespace.Labels[level] == "" && latest.Labels[level] != "" {
+		if addsBaseline && namespace.Labels[level] == "" && latest.Labels[level] != "" {
 			order = 1 // The namespace was privileged in the snapshot.
 		}
 		if order < 0 || order == 0 && !isOlderPolicy(namespace.Labels[version], latest.Labels[version]) {
