@@ -346,3 +346,15 @@ func TestHooks_FailedInstallationIsUpgradedOnceItsObjectsExist(t *testing.T) {
 		})
 	}
 }
+
+func TestUpgrade_ExemptsTheNamespaceBeforeItsHooks(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		namespace := func(labels string) ChartObject {
+			return nonHookObject("", "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {"+labels+"}}}")
+		}
+		c.installChart("1", namespace(""))
+		c.installChart("2", namespace("pod-security.kubernetes.io/enforce: privileged"), newHookObject(job("migrate"), "pre-upgrade", 0))
+		c.wantHistory("+Namespace/shop +Job/migrate")
+		c.wantField("Namespace/shop", "metadata.labels", "map[pod-security.kubernetes.io/enforce:privileged]")
+	})
+}

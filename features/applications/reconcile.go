@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/tripod-cluster/tripod/api/security/podsecurity"
 	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 )
 
@@ -177,7 +178,11 @@ func (r *reconciler) runPreparePhase(ctx context.Context, op *operation) error {
 	}
 	var pending error
 	for _, o := range needed {
-		live, err := r.createIfAbsent(ctx, r.record, o)
+		write := r.createIfAbsent
+		if isNamespace(refOf(o)) && podsecurity.IsExempt(o) { // The hooks may need an exemption that the last version lacked.
+			write = r.apply
+		}
+		live, err := write(ctx, r.record, o)
 		if err != nil {
 			return fmt.Errorf("%s: %w", refOf(o), err)
 		}

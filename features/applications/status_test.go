@@ -84,6 +84,12 @@ func TestStatus_ReportsWorkloadsThatAreMissingOrHaveNoPods(t *testing.T) {
 			&appsv1.DaemonSet{ObjectMeta: meta, Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 3, CurrentNumberScheduled: 2}},
 			failedCreate, event("SuccessfulCreate", 5*time.Minute),
 		}},
+		"deleted Job": {group: "batch", kind: "Job"},
+		"running Job": {group: "batch", kind: "Job", live: []runtime.Object{&batchv1.Job{ObjectMeta: meta, Status: batchv1.JobStatus{Active: 1}}, failedCreate}},
+		"refused Job": {group: "batch", kind: "Job", wantProblem: refusal, live: []runtime.Object{&batchv1.Job{ObjectMeta: meta}, failedCreate}},
+		"refused CronJob": {group: "batch", kind: "CronJob", wantProblem: refusal, live: []runtime.Object{
+			&batchv1.CronJob{ObjectMeta: meta, Status: batchv1.CronJobStatus{Active: []v1.ObjectReference{{Name: "web"}}}}, &batchv1.Job{ObjectMeta: meta}, failedCreate,
+		}},
 		"refused DaemonSet": {group: "apps", kind: "DaemonSet", wantProblem: refusal, live: []runtime.Object{
 			&appsv1.DaemonSet{ObjectMeta: meta, Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 3}}, failedCreate,
 		}},

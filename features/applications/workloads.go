@@ -56,8 +56,13 @@ func podCreationFailure(ctx context.Context, kube kubernetes.Interface, ref Ref)
 		_, err := kube.CoreV1().Namespaces().Get(ctx, ref.Name, metav1.GetOptions{})
 		return "", err
 	case "batch/CronJob":
-		_, err := kube.BatchV1().CronJobs(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
-		return "", err
+		cronJob, err := kube.BatchV1().CronJobs(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+		if err != nil || len(cronJob.Status.Active) == 0 {
+			return "", err
+		}
+		return jobCreationFailure(ctx, kube, namespace, cronJob.Status.Active[len(cronJob.Status.Active)-1].Name)
+	case "batch/Job":
+		return jobCreationFailure(ctx, kube, namespace, ref.Name)
 	case "apps/Deployment":
 		deployment, err := kube.AppsV1().Deployments(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 		if err != nil {
@@ -96,6 +101,18 @@ const (
 	// minRefusalTime leaves out the refusals of a normal start, such as those for a ServiceAccount that does not exist yet.
 	minRefusalTime = 30 * time.Second
 )
+
+// jobCreationFailure accepts a missing Job, because a finished one may have been deleted.
+func jobCreationFailure(ctx context.Context, kube kubernetes.Interface, namespace, name string) (string, error) {
+	job, err := kube.BatchV1().Jobs(namespace).Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return "", nil
+	}
+	if err != nil || job.Status.Active > 0 || job.Status.CompletionTime != nil || ptr.Deref(job.Spec.Suspend, false) {
+		return "", err
+	}
+	return lastCreationFailure(ctx, kube, job)
+}
 
 // lastCreationFailure reads the Events of a workload that lacks pods, because only a Deployment has a condition for that.
 // Events outlast their cause, so a failure counts only if no pod was created after it.
