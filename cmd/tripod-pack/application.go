@@ -53,6 +53,7 @@ peer adds its images to the supply and applies its manifests.`,
 	f.DurationVar(&r.HookTimeout, "hook-timeout", 0, "how long each hook of a chart may run (default 5m)")
 	f.StringVar(&r.Version, "version", "", "package version, such as 1.0 (required)")
 	f.StringVar(&r.Namespace, "namespace", "", "namespace for objects that specify none; it is created if necessary")
+	f.BoolVar(&r.Privileged, "privileged", false, "exempt the --namespace from Pod Security, for pods that are privileged or use hostPath or the host's network")
 	f.StringArrayVar(&r.Values, "values", nil, "Helm values file (repeatable)")
 	f.StringArrayVar(&r.Set, "set", nil, "Helm value as KEY=VALUE (repeatable)")
 	f.StringArrayVar(&r.APIVersions, "api-version", nil, "additional GROUP/VERSION[/KIND] for the chart's .Capabilities.APIVersions (repeatable)")

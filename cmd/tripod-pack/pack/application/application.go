@@ -30,6 +30,8 @@ type Recipe struct {
 	// Source is a chart, a kustomization, or a file or directory of manifests.
 	Source    string
 	Namespace string // the default for objects without a namespace; may be empty
+	// Privileged exempts Namespace from Pod Security.
+	Privileged bool
 
 	// These apply only to Helm charts: values files, KEY=VALUE overrides, and additional API versions of the cluster.
 	Values, Set, APIVersions []string
@@ -79,6 +81,8 @@ func (r Recipe) validate() error {
 		return fmt.Errorf("--version %q: a version begins with a digit, and has letters, digits and . + ~ -, such as 1.0 or 2.1~rc1-3", r.Version)
 	case r.Namespace != "" && len(validation.IsDNS1123Label(r.Namespace)) > 0:
 		return fmt.Errorf("--namespace %q: a namespace has up to 63 lowercase letters, digits and hyphens", r.Namespace)
+	case r.Privileged && r.Namespace == "":
+		return errors.New("--privileged needs --namespace: give the application a namespace of its own")
 	case r.ReleaseName != "" && chartutil.ValidateReleaseName(r.ReleaseName) != nil:
 		return fmt.Errorf("--release-name %q: a release name has up to 53 lowercase letters, digits, dots and hyphens", r.ReleaseName)
 	case r.HookTimeout < 0:
@@ -132,6 +136,7 @@ func Make(ctx context.Context, r Recipe, dir string) (string, error) {
 		return "", fmt.Errorf("%s: %w", r.Source, err)
 	}
 	objects := source.objects
+	r.printUndeclaredPrivileges(objects)
 	manifests, err := applications.Format(source.documents)
 	if err == nil {
 		manifests = applications.WithVersion(manifests, r.Version)

@@ -84,7 +84,7 @@ func (r Recipe) normalize(read []object) (all []object, err error) {
 	if needsNamespace {
 		all = slices.Insert(all, 0, &unstructured.Unstructured{Object: map[string]any{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": r.Namespace}}})
 	}
-	return all, nil
+	return all, r.declarePrivileges(all)
 }
 
 func (r Recipe) readSource(ctx context.Context) (sourceContents, error) {
