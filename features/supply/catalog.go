@@ -48,6 +48,8 @@ type Item struct {
 	// Suite is the release that a package is for, as ID-CODENAME, or AllSuites. Earlier versions did not set it: see
 	// EffectiveSuite.
 	Suite string `json:"suite,omitempty"`
+	// Source decides whether a push may replace the item.
+	Source Source `json:"source,omitempty"`
 	Provenance
 }
 
@@ -181,6 +183,14 @@ func pushedLocalhostName(name string) (string, bool) {
 	return oci.Pushed(name), strings.HasPrefix(name, "localhost/")
 }
 
+// localhostName is the inverse of pushedLocalhostName. It returns "" for other names.
+func localhostName(pushed string) string {
+	if name, isLocal := strings.CutPrefix(pushed, oci.Local+"/"); isLocal && strings.HasPrefix(name, "localhost/") {
+		return name
+	}
+	return ""
+}
+
 // Newest returns the highest version of a package, or "" if the catalog has none.
 func (c *Catalog) Newest(pkg string) (newest string) {
 	for _, i := range c.Items {
@@ -211,6 +221,9 @@ func (c *Catalog) planAdd(items []Item) (map[string]Item, error) {
 		if err != nil {
 			return nil, err
 		}
+		if err := c.CheckPush(i); err != nil {
+			return nil, err
+		}
 		old, known := lookup(i.key())
 		i.Kept = old.Kept // a pin follows its name
 		i.RestoredRoot = old.RestoredRoot
@@ -231,6 +244,9 @@ func (c *Catalog) planAdd(items []Item) (map[string]Item, error) {
 				}
 			}
 			i.Blobs = all
+			if i.Source == Pushed { // A push of the same content must not prepare its replacement.
+				i.Source = old.Source
+			}
 			if i.Control == old.Control && !i.Signer.Scope.Includes(old.Signer.Scope) { // the earlier signature still covers the content
 				i.Provenance = old.Provenance
 			}

@@ -79,6 +79,8 @@ func Code(err error) int {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return http.StatusNotFound
+	case errors.Is(err, ErrProtected):
+		return http.StatusForbidden
 	case errors.Is(err, ErrFull):
 		return http.StatusInsufficientStorage
 	case errors.Is(err, ErrDigestMismatch):

@@ -91,6 +91,9 @@ func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
 	} else if err != nil {
 		s.Supply.Log.Warn("adding items whose signer is unknown, because the cluster is not hardened", "err", err)
 	}
+	for i := range request.Items {
+		request.Items[i].Source = supply.AddedByRoot
+	}
 	if err := s.Supply.Add(r.Context(), request.Items...); err != nil {
 		http.Error(w, err.Error(), supply.Code(err))
 		return

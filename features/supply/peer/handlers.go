@@ -36,7 +36,7 @@ var (
 
 // APIRoutes returns the routes for the API port.
 func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
-	images := &registry.Server{Keeper: s.Supply, Port: s.Config.APIPort, Relay: s.relayURL, User: apiport.UserName, Log: s.Log}
+	images := &registry.Server{Keeper: s.Supply, Port: s.Config.APIPort, Relay: s.relayURL, User: apiport.UserName, CheckPush: s.checkPush, Log: s.Log}
 	return feature.CancelledWith(ctx,
 		hostapi.HandleRaw(registryRoute, images.ServeHTTP),
 		hostapi.HandleRaw(aptRoute, s.servePackages),

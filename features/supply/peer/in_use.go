@@ -59,7 +59,7 @@ func addWorkloadImages(ctx context.Context, kube kubernetes.Interface, pods []*p
 		_ = json.Unmarshal(r.Data.Raw, &revision) // revisions of other controllers have no pod template
 		visit("controllerrevision", &r, &revision.Spec.Template.Spec)
 	}
-	err = visitPodTemplates(ctx, kube, visit)
+	err = visitPodTemplates(ctx, kube, "", func(kind string, o metav1.Object, t *v1.PodTemplateSpec) { visit(kind, o, &t.Spec) })
 	for _, row := range pods {
 		pod := row.Partial()
 		visit("pod", pod, &pod.Spec)
@@ -102,45 +102,45 @@ func imagesInArgsAndEnv(spec *v1.PodSpec) (images []string) {
 	return images
 }
 
-// visitPodTemplates calls visit for the pod template of every workload. This includes ReplicaSets without pods, because
-// `kubectl rollout undo` returns to them.
-func visitPodTemplates(ctx context.Context, kube kubernetes.Interface, visit func(kind string, o metav1.Object, spec *v1.PodSpec)) error {
+// visitPodTemplates calls visit for the pod template of every workload in a namespace, or in all for "". This includes
+// ReplicaSets without pods, because `kubectl rollout undo` returns to them.
+func visitPodTemplates(ctx context.Context, kube kubernetes.Interface, namespace string, visit func(kind string, o metav1.Object, template *v1.PodTemplateSpec)) error {
 	all, apps := metav1.ListOptions{}, kube.AppsV1()
-	deployments, err1 := apps.Deployments("").List(ctx, all)
-	replicaSets, err2 := apps.ReplicaSets("").List(ctx, all)
-	statefulSets, err3 := apps.StatefulSets("").List(ctx, all)
-	daemonSets, err4 := apps.DaemonSets("").List(ctx, all)
-	jobs, err5 := kube.BatchV1().Jobs("").List(ctx, all)
-	cronJobs, err6 := kube.BatchV1().CronJobs("").List(ctx, all)
-	controllers, err7 := kube.CoreV1().ReplicationControllers("").List(ctx, all)
-	podTemplates, err8 := kube.CoreV1().PodTemplates("").List(ctx, all)
+	deployments, err1 := apps.Deployments(namespace).List(ctx, all)
+	replicaSets, err2 := apps.ReplicaSets(namespace).List(ctx, all)
+	statefulSets, err3 := apps.StatefulSets(namespace).List(ctx, all)
+	daemonSets, err4 := apps.DaemonSets(namespace).List(ctx, all)
+	jobs, err5 := kube.BatchV1().Jobs(namespace).List(ctx, all)
+	cronJobs, err6 := kube.BatchV1().CronJobs(namespace).List(ctx, all)
+	controllers, err7 := kube.CoreV1().ReplicationControllers(namespace).List(ctx, all)
+	podTemplates, err8 := kube.CoreV1().PodTemplates(namespace).List(ctx, all)
 	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7, err8); err != nil {
 		return fmt.Errorf("list workloads: %w", err)
 	}
 	for _, o := range replicaSets.Items {
-		visit("replicaset", &o, &o.Spec.Template.Spec)
+		visit("replicaset", &o, &o.Spec.Template)
 	}
 	for _, o := range deployments.Items {
-		visit("deployment", &o, &o.Spec.Template.Spec)
+		visit("deployment", &o, &o.Spec.Template)
 	}
 	for _, o := range statefulSets.Items {
-		visit("statefulset", &o, &o.Spec.Template.Spec)
+		visit("statefulset", &o, &o.Spec.Template)
 	}
 	for _, o := range daemonSets.Items {
-		visit("daemonset", &o, &o.Spec.Template.Spec)
+		visit("daemonset", &o, &o.Spec.Template)
 	}
 	for _, o := range jobs.Items {
-		visit("job", &o, &o.Spec.Template.Spec)
+		visit("job", &o, &o.Spec.Template)
 	}
 	for _, o := range cronJobs.Items {
-		visit("cronjob", &o, &o.Spec.JobTemplate.Spec.Template.Spec)
+		visit("cronjob", &o, &o.Spec.JobTemplate.Spec.Template)
 	}
 	for _, o := range podTemplates.Items {
-		visit("podtemplate", &o, &o.Template.Spec)
+		visit("podtemplate", &o, &o.Template)
 	}
 	for _, o := range controllers.Items {
 		if o.Spec.Template != nil {
-			visit("replicationcontroller", &o, &o.Spec.Template.Spec)
+			visit("replicationcontroller", &o, o.Spec.Template)
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -111,7 +112,7 @@ func (s *Server) putManifest(q request) error {
 	if len(b) > oci.LargestManifest {
 		return apiErrorf(http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", "the manifest exceeds the limit of %d MiB", oci.LargestManifest>>20)
 	}
-	i := supply.Item{Name: q.imageReference(), Root: digest.FromBytes(b), Provenance: supply.Provenance{Unsigned: true}}
+	i := supply.Item{Name: q.imageReference(), Root: digest.FromBytes(b), Source: supply.Pushed, Provenance: supply.Provenance{Unsigned: true}}
 	if _, err := oci.Name(i.Name); err != nil {
 		return apiErrorf(http.StatusBadRequest, "NAME_INVALID", "%w", err)
 	}
@@ -134,6 +135,12 @@ func (s *Server) putManifest(q request) error {
 	} else if err != nil {
 		return apiErrorf(http.StatusBadRequest, "MANIFEST_INVALID", "%s: %w", i.Name, err)
 	}
+	if err := s.checkPush(q.Context(), c, i); err != nil {
+		if errors.Is(err, supply.ErrProtected) {
+			s.Log.Warn("refused a push", "by", s.User(q.Request), "err", err)
+		}
+		return err
+	}
 	if err := s.Keeper.Shelf.Put(i.Root, bytes.NewReader(b)); err != nil {
 		return err
 	}
@@ -147,4 +154,12 @@ func (s *Server) putManifest(q request) error {
 	s.Log.Info("an image was pushed", "image", i.Name, "digest", i.Root, "by", s.User(q.Request))
 	q.replyCreated("manifests", i.Root)
 	return nil
+}
+
+// checkPush runs before the manifest is stored. The catalog repeats its own part when it is changed.
+func (s *Server) checkPush(ctx context.Context, c *supply.Catalog, i supply.Item) error {
+	if err := c.CheckPush(i); err != nil || s.CheckPush == nil {
+		return err
+	}
+	return s.CheckPush(ctx, c, i)
 }

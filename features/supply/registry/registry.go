@@ -41,7 +41,9 @@ type Server struct {
 	Relay func(*http.Request) string
 	// User returns the name of the requesting user, for logging.
 	User func(*http.Request) string
-	Log  *slog.Logger
+	// CheckPush, if it is set, can refuse an image that the catalog would accept.
+	CheckPush func(context.Context, *supply.Catalog, supply.Item) error
+	Log       *slog.Logger
 
 	chains relayChains
 }
