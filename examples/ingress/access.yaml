@@ -17,6 +17,7 @@ rules:
 - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
 - {apiGroups: [networking.k8s.io], resources: [ingresses, ingressclasses], verbs: [list, watch]}
 - {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [update]}
+- {apiGroups: [networking.k8s.io], resources: [ingresses], verbs: [patch]} # for the init container
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -17,6 +17,7 @@ spec:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   template:
     metadata:
+      annotations: {kubectl.kubernetes.io/default-container: traefik}
       labels: {app.kubernetes.io/name: ingress}
     spec:
       serviceAccountName: ingress
@@ -32,6 +33,16 @@ spec:
         matchLabelKeys: [pod-template-hash]
         labelSelector:
           matchLabels: {app.kubernetes.io/name: ingress}
+      initContainers:
+      - name: tls-only # see tls-only.yaml
+        image: tlsonly # examples/build-packages replaces this with the full name and the version
+        resources:
+          requests: {cpu: 50m, memory: 64Mi}
+          limits: {memory: 512Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities: {drop: [ALL]}
       containers:
       - name: traefik
         image: traefik # examples/build-packages replaces this with the full name and the version

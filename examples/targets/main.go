@@ -4,26 +4,18 @@
 package main
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
-	"fmt"
-	"io"
 	"log"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strconv"
 	"time"
+
+	"github.com/tripod-cluster/tripod/examples/internal/podclient"
 )
 
 func main() {
-	a := apiClient{
-		url:               "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")),
-		serviceAccountDir: "/var/run/secrets/kubernetes.io/serviceaccount",
-	}
+	a := apiClient{podclient.InCluster()}
 	server := http.Server{Addr: "127.0.0.1:9091", Handler: a.handler(), ReadHeaderTimeout: 10 * time.Second}
 	log.Fatal(server.ListenAndServe())
 }
@@ -77,8 +69,7 @@ func (l *nodeList) groups() (all []targetGroup) {
 	return all
 }
 
-// apiClient calls the Kubernetes API with the credentials in a ServiceAccount directory.
-type apiClient struct{ url, serviceAccountDir string }
+type apiClient struct{ podclient.Client }
 
 func (a apiClient) handler() http.Handler {
 	mux := http.NewServeMux()
@@ -92,42 +83,11 @@ func (a apiClient) handler() http.Handler {
 }
 
 func (a apiClient) serveTargets(w http.ResponseWriter, r *http.Request, path string, s targetSource) {
-	if err := a.get(r.Context(), path, s); err != nil {
+	if err := a.Get(r.Context(), path, s); err != nil {
 		log.Printf("cannot get %s from the API: %v", path, err)
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(append([]targetGroup{}, s.groups()...)) // an error means that the client has disconnected
-}
-
-// get decodes an API response. It rereads the token and the CA bundle, because both rotate while the pod runs. It opens
-// a new connection, because the previous peer may be down.
-func (a apiClient) get(ctx context.Context, path string, answer any) error {
-	token, err := os.ReadFile(filepath.Join(a.serviceAccountDir, "token"))
-	if err != nil {
-		return err
-	}
-	caBundle, err := os.ReadFile(filepath.Join(a.serviceAccountDir, "ca.crt"))
-	if err != nil {
-		return err
-	}
-	trusted := x509.NewCertPool()
-	trusted.AppendCertsFromPEM(caBundle)
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.url+path, nil)
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Authorization", "Bearer "+string(token))
-	client := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted}, DisableKeepAlives: true}}
-	response, err := client.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(io.LimitReader(response.Body, 1024)) // the status is enough if the body is unreadable
-		return fmt.Errorf("%s: %s", response.Status, body)
-	}
-	return json.NewDecoder(response.Body).Decode(answer)
 }

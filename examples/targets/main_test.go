@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/examples/internal/podclient"
 )
 
 var apiResponses = map[string]string{
@@ -27,7 +29,7 @@ func TestHandler_TargetsAndErrors(t *testing.T) {
 	defer cluster.Close()
 	authority := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cluster.Certificate().Raw}))
 	account := t.TempDir()
-	handler := apiClient{url: cluster.URL, serviceAccountDir: account}.handler()
+	handler := apiClient{podclient.Client{URL: cluster.URL, ServiceAccountDir: account}}.handler()
 	// All cases share one handler, so it has to reread the files. A failure must not yield an empty list, which would
 	// stop all scraping.
 	for _, c := range []struct {

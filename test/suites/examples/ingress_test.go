@@ -70,4 +70,35 @@ func (s exampleCluster) checkIngressResponds(t *testing.T) {
 		}
 		return err
 	})
+	address := s.Kubectl(t, "-n", "default", "get", "ingress", "hello", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
+	s.checkNotServedInClear(t, address)
+
+	t.Log("A new controller also restricts an Ingress that the admission policy has not seen.")
+	s.Host(1).Run(t, "kubectl get mutatingadmissionpolicybinding tripod-ingress-tls-only -o yaml >/root/binding.yaml; kubectl delete -f /root/binding.yaml")
+	s.Host(1).Await(t, "kubectl annotate ingress hello "+entryPoints+"- -o yaml >/root/ingress.yaml; ! grep "+entryPoints+" /root/ingress.yaml")
+	s.Host(1).Run(t, "kubectl -n tripod-ingress rollout restart deployment/ingress; kubectl -n tripod-ingress rollout status deployment/ingress --timeout=4m")
+	s.Host(1).Run(t, "kubectl get ingress hello -o yaml", entryPoints+": websecure")
+	s.checkNotServedInClear(t, address)
+	s.Host(1).Run(t, "sed -i /resourceVersion:/d /root/binding.yaml; kubectl create --field-manager tripod-applications/tripod-ingress -f /root/binding.yaml")
+}
+
+const entryPoints = "traefik.ingress.kubernetes.io/router.entrypoints"
+
+func (s exampleCluster) checkNotServedInClear(t *testing.T, address string) {
+	testbed.Eventually(t, time.Minute, "port 80 does not know the Ingress with tls", func() error {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+net.JoinHostPort(address, "80"), nil)
+		if err != nil {
+			return err
+		}
+		request.Host = "hello.example"
+		answer, err := s.HTTPClient(10 * time.Second).Do(request)
+		if err != nil {
+			return err
+		}
+		defer answer.Body.Close()
+		if answer.StatusCode != http.StatusNotFound {
+			t.Fatalf("port 80 answers %s, want 404", answer.Status)
+		}
+		return nil
+	})
 }
