@@ -41,6 +41,7 @@ spec:
 `
 
 // CSIDriverOn is the manifest that runs test/tools/csidriver on these nodes, with its disk in their /var/lib/csidriver.
+// Its namespace needs ExemptNamespace.
 func CSIDriverOn(nodes ...string) string {
 	return strings.ReplaceAll(csiDriverManifest, "NODES", strings.Join(nodes, ", "))
 }

@@ -51,7 +51,7 @@ spec:
 func TestCSI_CrashesDuringOperations(t *testing.T) {
 	parallel(t)
 	const host = faultHost
-	ns, node := namespace(t), cluster.Host(host)
+	ns, node := privilegedNamespace(t), cluster.Host(host)
 	fill := strings.NewReplacer("HOST", node, "NS", ns)
 	t.Cleanup(func() {
 		_, _ = tryKubectl("delete", "csidriver", "csi.tripod.test", "--ignore-not-found")

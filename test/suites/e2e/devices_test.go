@@ -56,7 +56,7 @@ func waitForOutput(t *testing.T, want string, args ...string) {
 func TestDevicePlugin_AllocationSurvivesRestarts(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	const host, device = faultHost, "example.com/resource: 1"
-	ns, node := namespace(t), cluster.Host(host)
+	ns, node := privilegedNamespace(t), cluster.Host(host)
 	t.Cleanup(func() { _, _ = tryIn(host, "rm -rf /tmp/Dev-1 /tmp/Dev-2") })
 	plugin := strings.ReplaceAll(samplePlugin, "HOST", node)
 	offers := func(want string) {

@@ -81,7 +81,7 @@ spec:
 // not there. A change is seen within a second.
 func TestNames(t *testing.T) {
 	parallel(t)
-	ns := namespace(t)
+	ns := privilegedNamespace(t)
 	manifest(t, ns, pets)
 	servers := waitReady(t, ns, "app=pets", 2)
 	askers := waitReady(t, ns, "app=asker", 2*hosts)

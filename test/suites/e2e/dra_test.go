@@ -61,7 +61,7 @@ spec:
 func TestDRA_PodGetsClaimedDevice(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	const host = faultHost
-	ns := namespace(t)
+	ns := privilegedNamespace(t)
 	t.Cleanup(func() {
 		_, _ = tryKubectl("-n", ns, "delete", "pods", "-l", "app=user", "--timeout=60s") // while there is a driver
 		_, _ = tryKubectl("-n", ns, "delete", "pod/driver", "deviceclass/dra.tripod.test", "resourceslice/dra.tripod.test", "--ignore-not-found")

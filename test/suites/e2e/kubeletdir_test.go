@@ -13,7 +13,7 @@ import (
 // with HostToContainer propagation, and finds each volume by UID/volumes/*/NAME.
 func TestKubeletDirectory_BackupAgentAndMountOptions(t *testing.T) {
 	parallel(t)
-	ns, node := namespace(t), cluster.Host(1)
+	ns, node := privilegedNamespace(t), cluster.Host(1)
 	apply(t, ns, fmt.Sprintf(`
 apiVersion: v1
 kind: Pod
@@ -65,7 +65,7 @@ spec:
 // The agent pod mounts kubelet's directory without propagation, as KubeVirt's virt-handler does. The test is not parallel,
 // because that pod would keep the volumes of other tests mounted.
 func TestKubeletConventions(t *testing.T) {
-	ns, node := namespace(t), cluster.Host(1)
+	ns, node := privilegedNamespace(t), cluster.Host(1)
 	start := func(name, volume string) string {
 		apply(t, ns, fmt.Sprintf(`
 apiVersion: v1

@@ -13,7 +13,7 @@ import (
 // and the log of the last crashed container.
 func TestPod_NestedVolumesAndPreviousLogs(t *testing.T) {
 	parallel(t)
-	ns := namespace(t)
+	ns := privilegedNamespace(t)
 	dir := "/var/tmp/" + ns
 	t.Cleanup(func() {
 		for i := 1; i <= hosts; i++ {

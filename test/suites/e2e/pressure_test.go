@@ -70,7 +70,7 @@ func TestNode_PressureStaticPodsAndShutdown(t *testing.T) {
 		whole(t)
 	})
 	in(t, spare, "noded join "+token(t, "node"))
-	ns := namespace(t)
+	ns := privilegedNamespace(t)
 	manifest(t, ns, "{apiVersion: v1, kind: ConfigMap, metadata: {name: who}, data: {WHO: remembered}}\n"+
 		smallNodePod("web", `containers: [{name: c, image: "tripod.local/web:1", ports: [{containerPort: 8080, hostPort: 8081}], envFrom: [{configMapRef: {name: who}}]}]`))
 	waitReady(t, ns, "app=web", 1)

@@ -14,6 +14,7 @@ import (
 func TestNetworkPolicy_ReleasedAddressIsCleared(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	w := newPolicyFixture(t)
+	bed.ExemptNamespace(t, w.ns)
 	w.restrictIngress()
 	file := "/root/" + w.ns
 	in(t, faultHost, "touch "+file)

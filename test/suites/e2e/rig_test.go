@@ -235,6 +235,14 @@ func namespace(t testing.TB) string {
 	return name
 }
 
+// privilegedNamespace is namespace for pods that need more than the default Pod Security level allows.
+func privilegedNamespace(t testing.TB) string {
+	t.Helper()
+	name := namespace(t)
+	bed.ExemptNamespace(t, name)
+	return name
+}
+
 // readyPods are the ready pods, not being deleted, that a label selector finds.
 func readyPods(t testing.TB, c kubernetes.Interface, ns, selector string) []corev1.Pod {
 	l, err := c.CoreV1().Pods(ns).List(context.Background(), metav1.ListOptions{LabelSelector: selector})

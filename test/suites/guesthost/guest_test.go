@@ -127,7 +127,8 @@ type testNamespace struct {
 }
 
 func newTestNamespace(t *testing.T) testNamespace {
-	ns, err := api.CoreV1().Namespaces().Create(t.Context(), &v1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "guest-"}}, metav1.CreateOptions{})
+	exempt := map[string]string{"pod-security.kubernetes.io/enforce": "privileged"} // The pods use the host's network and directories.
+	ns, err := api.CoreV1().Namespaces().Create(t.Context(), &v1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "guest-", Labels: exempt}}, metav1.CreateOptions{})
 	testbed.Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {

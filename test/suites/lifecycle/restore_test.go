@@ -72,6 +72,7 @@ func (s site) prepareLaterChanges(t *testing.T, operator testbed.Host) {
 		nodes = append(nodes, h.Name())
 	}
 	operator.Run(t, "kubectl create namespace "+laterNamespace+"; "+inLater+"create rolebinding team --clusterrole view --user ann --user bob")
+	s.ExemptNamespace(t, laterNamespace)
 	s.Apply(t, laterNamespace, testbed.CSIDriverOn(nodes...)+"---"+writerManifest)
 	for _, name := range []string{"upgraded", "downgraded"} {
 		s.Apply(t, laterNamespace, fmt.Sprintf(databaseManifest, name, oldImage))

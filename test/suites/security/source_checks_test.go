@@ -34,6 +34,7 @@ func TestPodNetwork_SourceChecks(t *testing.T) {
 	bootHosts(t, 2)
 	first, second := bed.Host(1), bed.Host(2)
 	first.Run(t, "controld init")
+	first.Await(t, "kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged") // for NET_ADMIN
 	for _, h := range []testbed.Host{first, second} {
 		addNode(t, h)
 		h.Run(t, "echo 'network: {vxlan: always}' >>/etc/noded/noded.yaml; systemctl restart noded")

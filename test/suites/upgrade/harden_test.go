@@ -38,11 +38,11 @@ type securityBehavior struct {
 }
 
 var (
-	standardBehavior = securityBehavior{privilegedPods: true, apiTLS12: true, nodeTLS12: true}
+	standardBehavior = securityBehavior{apiTLS12: true, nodeTLS12: true}
 	cisTLS13Behavior = securityBehavior{seccompDefault: true, podPIDLimit: security.PodPIDLimit}
 )
 
-// checkHardening checks that an upgraded cluster behaves as before, and then applies each profile under load.
+// checkHardening checks that an upgraded cluster has the default settings, and then applies each profile under load.
 func checkHardening(t *testing.T, bed *testbed.Testbed) {
 	kube := bed.Client(t)
 	bed.Host(1).Run(t, "controld recovery-key >/dev/null")

@@ -2,7 +2,7 @@
 # it reaches these volumes last, when their PVCs may be gone.
 apiVersion: v1
 kind: Namespace
-metadata: {name: site-archive}
+metadata: {name: site-archive, labels: {pod-security.kubernetes.io/enforce: privileged}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,6 +1,6 @@
 apiVersion: v1
 kind: Namespace
-metadata: {name: chaos}
+metadata: {name: chaos, labels: {pod-security.kubernetes.io/enforce: privileged}} # The pods log to a hostPath volume.
 ---
 apiVersion: network.tripod.dev/v1
 kind: AddressPool
