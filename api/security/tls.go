@@ -2,12 +2,9 @@ package security
 
 import "crypto/tls"
 
-// CipherSuites returns the TLS 1.2 cipher suites that servers accept, or nil for Go's defaults. A hardened cluster
-// requires forward secrecy and authenticated encryption, which all TLS 1.3 suites have.
-func (s Settings) CipherSuites() []uint16 {
-	if !s.Hardened() {
-		return nil
-	}
+// CipherSuites returns the TLS 1.2 cipher suites that servers accept. They have forward secrecy and authenticated
+// encryption, as all TLS 1.3 suites do.
+func (Settings) CipherSuites() []uint16 {
 	return []uint16{
 		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,

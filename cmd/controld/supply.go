@@ -202,7 +202,7 @@ func supplyAddCommand() *cobra.Command {
 apt indexes. Nothing is added unless every file matches its signature. The
 command returns when a quorum of the peers has stored everything.
 
-A hardened cluster accepts Tripod's packages and the base system's only from
+The supply accepts Tripod's packages and the base system's only from
 keys of the matching scope, even with --unsigned.
 
 Each host is offered only the packages for its own release. Tripod's packages

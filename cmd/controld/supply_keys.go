@@ -21,9 +21,9 @@ func supplyKeysCommand(f *flags) *cobra.Command {
 		Use:   "keys",
 		Short: "List the signing keys that this peer trusts or has revoked",
 		Long: `List this peer's trusted and revoked signing keys for the supply. Each peer has
-its own trusted keys, and all share the revocations. In a hardened cluster,
-Tripod's packages need a key of the scope tripod, and the base system's need one
-of the scope system or tripod.
+its own trusted keys, and all share the revocations. Tripod's packages need a
+key of the scope tripod, and the base system's need one of the scope system or
+tripod.
 
 The exit code is 2 if a key file or the cluster's revocations cannot be read.`,
 		Example: "  controld supply keys",

@@ -69,7 +69,7 @@ func (s testSite) add(t *testing.T, paths ...string) ([]supply.Item, error) {
 		pt.Must(t, s.Client.PushBlobs(t.Context(), i.Blobs, func(d digest.Digest) (supply.Content, error) { return io.NopCloser(batch.Blobs[d].Reader()), nil }))
 	}
 	host := pt.Dir(t, map[string]string{"etc/controld/keyrings/tripod/k.gpg": pt.Read(t, "k.gpg"), "var/lib/dpkg/status": ""})
-	daemon := httptest.NewServer(intake.Server{Supply: s.Replicator, Root: host, Hardened: func() bool { return true }}.Handler())
+	daemon := httptest.NewServer(intake.Server{Supply: s.Replicator, Root: host}.Handler())
 	defer daemon.Close()
 	return batch.Items, batch.Submit(t.Context(), supply.Client{HTTP: daemon.Client(), URL: daemon.URL})
 }

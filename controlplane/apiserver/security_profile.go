@@ -12,11 +12,10 @@ import (
 
 // applySecurity sets the options of the standard profile.
 func applySecurity(o *options.ServerRunOptions, s security.Settings) {
-	if !s.Hardened() {
-		return
+	if s.Hardened() {
+		o.Features.EnableProfiling = false // this also removes /debug/flags
+		o.Authentication.ServiceAccounts.ExtendExpiration = false
 	}
-	o.Features.EnableProfiling = false // this also removes /debug/flags
-	o.Authentication.ServiceAccounts.ExtendExpiration = false
 	if s.MinTLS() == tls.VersionTLS13 {
 		o.SecureServing.MinTLSVersion = "VersionTLS13"
 	}

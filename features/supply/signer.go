@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// KeyScope determines which package names a signing key may supply in a hardened cluster.
+// KeyScope determines which package names a signing key may supply.
 type KeyScope string
 
 // Each scope includes the previous one.

@@ -14,7 +14,7 @@ import (
 )
 
 func TestRevokedKey_IsNamedAndItsItemsAreMarked(t *testing.T) {
-	p := newVerifyingPeer(t, true)
+	p := newVerifyingPeer(t)
 	deb, control := st.Deb(t, "tool", "1")
 	bundle := packageBundle(t, "site", deb, control)
 	st.Must(t, p.add(bundle))
@@ -39,7 +39,7 @@ func TestRevokedKey_IsNamedAndItsItemsAreMarked(t *testing.T) {
 
 func TestRevocationWarnings_NamePeersThatStillTrustTheKey(t *testing.T) {
 	peers := st.Peers(t, 3, 1<<30)
-	first, second := newVerifyingPeer(t, true).keys, newVerifyingPeer(t, true).keys
+	first, second := newVerifyingPeer(t).keys, newVerifyingPeer(t).keys
 	peers[0].SigningKeys = Server{Root: first.Root}.KeyFingerprints
 	peers[1].SigningKeys = Server{Root: second.Root}.KeyFingerprints
 	peers[2].SigningKeys = func() supply.KeyFingerprints { return supply.KeyFingerprints{} } // never had the key
@@ -64,7 +64,7 @@ func TestRevocationWarnings_NamePeersThatStillTrustTheKey(t *testing.T) {
 
 func TestRevokedKey_IsRefusedByPeerThatNeverRevokedIt(t *testing.T) {
 	peers := st.Peers(t, 2, 1<<30)
-	first, later := newVerifyingPeerOf(t, peers[0].Replicator, true), newVerifyingPeerOf(t, peers[1].Replicator, true)
+	first, later := newVerifyingPeerOf(t, peers[0].Replicator), newVerifyingPeerOf(t, peers[1].Replicator)
 	key, err := first.keys.Revoke("site")
 	st.Must(t, err)
 	st.Must(t, first.client.StoreRevocations(t.Context()))
@@ -97,9 +97,9 @@ func TestRevokedKey_IsRefusedByPeerThatNeverRevokedIt(t *testing.T) {
 
 func TestRun_StoresExistingRevocations(t *testing.T) {
 	peers := st.Peers(t, 2, 1<<30)
-	key, err := newVerifyingPeerOf(t, peers[0].Replicator, true).keys.Revoke("site")
+	key, err := newVerifyingPeerOf(t, peers[0].Replicator).keys.Revoke("site")
 	st.Must(t, err)
-	newVerifyingPeerOf(t, peers[1].Replicator, true)
+	newVerifyingPeerOf(t, peers[1].Replicator)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- peers[0].Run(ctx) }()

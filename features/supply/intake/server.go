@@ -17,11 +17,10 @@ import (
 const maxErrorsListed = 5
 
 // Server is the daemon's side of `controld supply add`. It verifies signatures with the host's keys and records each
-// item's signer. In a hardened cluster it also refuses packages that their signer may not supply.
+// item's signer. It refuses packages that their signer may not supply.
 type Server struct {
-	Supply   *supply.Replicator
-	Hardened func() bool
-	Root     string // file system root; empty except in tests
+	Supply *supply.Replicator
+	Root   string // file system root; empty except in tests
 }
 
 // Handler returns the supply's API, with every route that adds items replaced by one that verifies them.
@@ -80,16 +79,12 @@ func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
 	}
 	err = s.recordSigners(r.Context(), keys, request, io.MultiReader(decoder.Buffered(), r.Body))
 	_, _ = io.Copy(io.Discard, r.Body) // a client that is still sending would not see the response
-	if s.Hardened() {
-		if err == nil {
-			err = s.checkReservedNames(r.Context(), request.Items)
-		}
-		if err != nil {
-			http.Error(w, "nothing was added: "+err.Error(), http.StatusForbidden)
-			return
-		}
-	} else if err != nil {
-		s.Supply.Log.Warn("adding items whose signer is unknown, because the cluster is not hardened", "err", err)
+	if err == nil {
+		err = s.checkReservedNames(r.Context(), request.Items)
+	}
+	if err != nil {
+		http.Error(w, "nothing was added: "+err.Error(), http.StatusForbidden)
+		return
 	}
 	for i := range request.Items {
 		request.Items[i].Source = supply.AddedByRoot

@@ -25,11 +25,11 @@ type verifyingPeer struct {
 	client supply.Client
 }
 
-func newVerifyingPeer(t *testing.T, hardened bool) verifyingPeer {
-	return newVerifyingPeerOf(t, st.Peers(t, 1, 1<<30)[0].Replicator, hardened)
+func newVerifyingPeer(t *testing.T) verifyingPeer {
+	return newVerifyingPeerOf(t, st.Peers(t, 1, 1<<30)[0].Replicator)
 }
 
-func newVerifyingPeerOf(t *testing.T, replicator *supply.Replicator, hardened bool) verifyingPeer {
+func newVerifyingPeerOf(t *testing.T, replicator *supply.Replicator) verifyingPeer {
 	host := files{"var/lib/dpkg/status": []byte("Package: dash\nEssential: yes\nPre-Depends: libc6 (>= 2)\n\nPackage: noded\nDepends: nftables\n\nPackage: tool\n")}
 	for secret, path := range map[string]string{"tripod": "usr/share/keyrings/tripod-archive-keyring.gpg", "debian": "usr/share/keyrings/debian-archive-keyring.gpg",
 		"site": "etc/controld/keyrings/site.gpg", "vendor": "etc/apt/trusted.gpg.d/vendor.gpg"} {
@@ -40,7 +40,7 @@ func newVerifyingPeerOf(t *testing.T, replicator *supply.Replicator, hardened bo
 	}
 	root := st.Dir(t, host)
 	replicator.SigningKeys = Server{Supply: replicator, Root: root}.KeyFingerprints
-	server := httptest.NewServer(Server{Supply: replicator, Root: root, Hardened: func() bool { return hardened }}.Handler())
+	server := httptest.NewServer(Server{Supply: replicator, Root: root}.Handler())
 	t.Cleanup(server.Close)
 	return verifyingPeer{t, signingkeys.Store{Root: root}, supply.Client{HTTP: server.Client(), URL: server.URL}}
 }
@@ -109,21 +109,18 @@ func TestServer_BindsPackageNamesToScopes(t *testing.T) {
 		{"site", "tool", "Provides: other\nProvides: noded\n", "repeated"},
 	} {
 		deb, control := st.Deb(t, c.name, "1")
-		bundle, p := packageBundle(t, c.key, deb, control+c.fields), newVerifyingPeer(t, true)
+		bundle, p := packageBundle(t, c.key, deb, control+c.fields), newVerifyingPeer(t)
 		if err := p.add(bundle); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: got %v, want %q", c, err, c.want)
 		} else if err != nil {
 			p.wantSigners("")
-		}
-		if err := newVerifyingPeer(t, false).add(bundle); err != nil {
-			t.Errorf("%q: got %v, want success in a cluster that is not hardened", c, err)
 		}
 	}
 }
 
 func TestServer_ChecksTheNameInsideThePackage(t *testing.T) {
 	deb, control := st.Deb(t, "controld", "1")
-	err := newVerifyingPeer(t, true).add(packageBundle(t, "site", deb, strings.Replace(control, "controld", "tool", 1)))
+	err := newVerifyingPeer(t).add(packageBundle(t, "site", deb, strings.Replace(control, "controld", "tool", 1)))
 	if err == nil || !strings.Contains(err.Error(), "reserved for Tripod") {
 		t.Errorf("got %v, want the name refused", err)
 	}
@@ -136,11 +133,11 @@ func TestServer_AcceptsLargePackage(t *testing.T) {
 	st.Must(t, os.Chmod(dir+"/p/DEBIAN", 0o755))
 	deb, err := exec.Command("sh", "-ec", `dpkg-deb -Znone -b "$0/p" >&2; cat "$0/p.deb"`, dir).Output()
 	st.Must(t, err)
-	st.Must(t, newVerifyingPeer(t, true).add(packageBundle(t, "site", deb, control)))
+	st.Must(t, newVerifyingPeer(t).add(packageBundle(t, "site", deb, control)))
 }
 
 func TestServer_NarrowerKeyMayRepeatButNotUpdateBasePackage(t *testing.T) {
-	p := newVerifyingPeer(t, true)
+	p := newVerifyingPeer(t)
 	deb, control := st.Deb(t, "lvm2", "1")
 	for _, key := range []string{"tripod", "site", "untrusted"} {
 		st.Must(t, p.add(packageBundle(t, key, deb, control)))
@@ -153,22 +150,20 @@ func TestServer_NarrowerKeyMayRepeatButNotUpdateBasePackage(t *testing.T) {
 
 func TestServer_RecordsSigners(t *testing.T) {
 	prerequisite.Programs(t, "/usr/lib/apt/apt-helper")
-	for _, hardened := range []bool{false, true} {
-		p := newVerifyingPeer(t, hardened)
-		image := func(name string) []byte {
-			return st.Tar(t, st.NewImage(t, bytes.Repeat([]byte(name), 999)).Layout(t, name))
-		}
-		st.Must(t, p.add(imageBundle(t, "site", "i.tar", image("a.test/plain:1"))))
-		st.Must(t, p.add(imageBundle(t, "vendor", "i.tgz", gzipped(t, image("b.test/compressed:1")))))
-		st.Must(t, p.add(imageBundle(t, "untrusted", "i.tar", image("c.test/other:1"))))
-		for _, signedForm := range []string{"compressed", "plain"} {
-			deb, control := st.Deb(t, signedForm, "1")
-			index := packageBundle(t, "site", deb, control)["Packages"]
-			forms := files{"compressed": gzipped(t, index), "plain": index}
-			st.Must(t, p.add(files{"p.deb": deb, "Packages.gz": forms["compressed"], "InRelease": signedRelease(t, "site", indexEntry("main/Packages", forms[signedForm]))}))
-		}
-		p.wantSigners("a.test/plain:1=site b.test/compressed:1=vendor c.test/other:1=unsigned compressed_1_all=site plain_1_all=site")
+	p := newVerifyingPeer(t)
+	image := func(name string) []byte {
+		return st.Tar(t, st.NewImage(t, bytes.Repeat([]byte(name), 999)).Layout(t, name))
 	}
+	st.Must(t, p.add(imageBundle(t, "site", "i.tar", image("a.test/plain:1"))))
+	st.Must(t, p.add(imageBundle(t, "vendor", "i.tgz", gzipped(t, image("b.test/compressed:1")))))
+	st.Must(t, p.add(imageBundle(t, "untrusted", "i.tar", image("c.test/other:1"))))
+	for _, signedForm := range []string{"compressed", "plain"} {
+		deb, control := st.Deb(t, signedForm, "1")
+		index := packageBundle(t, "site", deb, control)["Packages"]
+		forms := files{"compressed": gzipped(t, index), "plain": index}
+		st.Must(t, p.add(files{"p.deb": deb, "Packages.gz": forms["compressed"], "InRelease": signedRelease(t, "site", indexEntry("main/Packages", forms[signedForm]))}))
+	}
+	p.wantSigners("a.test/plain:1=site b.test/compressed:1=vendor c.test/other:1=unsigned compressed_1_all=site plain_1_all=site")
 }
 
 func TestServer_DoesNotRelyOnTheClient(t *testing.T) {
@@ -185,18 +180,13 @@ func TestServer_DoesNotRelyOnTheClient(t *testing.T) {
 		"changed fields":    {pkg, func(d *Batch) { d.Items[0].Control += "Depends: other\n" }},
 		"renamed image":     {image, func(d *Batch) { d.Items[0].Name = "a.test/b:1" }},
 	} {
-		for _, hardened := range []bool{false, true} {
-			p := newVerifyingPeer(t, hardened)
-			d := p.upload(c.bundle)
-			d.Items[0].Signer = supply.Signer{Name: "claimed", Scope: supply.TripodScope}
-			c.change(d)
-			for _, err := range []error{d.Submit(t.Context(), p.client), p.client.Add(t.Context(), d.Items)} {
-				if (err != nil) != hardened {
-					t.Errorf("%s: got %v, want refused=%t", name, err, hardened)
-				}
-			}
-			if !hardened {
-				p.wantSigners(d.Items[0].Name + "=")
+		p := newVerifyingPeer(t)
+		d := p.upload(c.bundle)
+		d.Items[0].Signer = supply.Signer{Name: "claimed", Scope: supply.TripodScope}
+		c.change(d)
+		for _, err := range []error{d.Submit(t.Context(), p.client), p.client.Add(t.Context(), d.Items)} {
+			if err == nil {
+				t.Errorf("%s: got success, want a refusal", name)
 			}
 		}
 	}

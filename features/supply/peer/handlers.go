@@ -41,7 +41,7 @@ func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
 		hostapi.HandleRaw(registryRoute, images.ServeHTTP),
 		hostapi.HandleRaw(aptRoute, s.servePackages),
 		hostapi.HandleRaw(setupRoute, s.serveSetupScript),
-		hostapi.HandleRaw(supplyRoute, restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyAPI().Handler()).ServeHTTP),
+		hostapi.HandleRaw(supplyRoute, restrictToReplication(apiserver.IsPeer, s.supplyAPI().Handler()).ServeHTTP),
 	)
 }
 
