@@ -1,7 +1,6 @@
 package destination
 
 import (
-	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -20,23 +19,6 @@ func TestS3Client_RefusesAnAWSCredentialsFile(t *testing.T) {
 		_, err := newS3Client(snapshotapi.S3Config{Endpoint: "http://127.0.0.1", AccessKeyFile: file, SecretKeyFile: file}, "backupS3", &http.Transport{})
 		if err == nil || !strings.HasPrefix(err.Error(), "backupS3.accessKeyFile ") || strings.Contains(err.Error(), "private") {
 			t.Errorf("got %v, want an error that names the setting and not the key", err)
-		}
-	}
-}
-
-func TestSecretsAreNotReadByEverybody(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "key")
-	for _, c := range []struct {
-		text string
-		mode os.FileMode
-		want string // of the error
-	}{{" word\n", 0o640, ""}, {"word", 0o644, "is world-readable"}, {"\n", 0o600, "is empty"}} {
-		if err := errors.Join(os.WriteFile(path, []byte(c.text), 0o600), os.Chmod(path, c.mode)); err != nil {
-			t.Fatal(err)
-		}
-		got, err := readSecret("x", path)
-		if c.want == "" && (err != nil || got != "word") || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-			t.Errorf("%q, %o: %q, %v", c.text, c.mode, got, err)
 		}
 	}
 }

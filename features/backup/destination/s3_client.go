@@ -11,6 +11,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
+	"github.com/tripod-cluster/tripod/internal/host/settingfile"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
@@ -31,7 +32,7 @@ func newS3Client(c snapshotapi.S3Config, setting string, tr *http.Transport) (*m
 	tr.MaxIdleConnsPerHost = 32
 	tr.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.CAFile != "" {
-		pem, err := readFile(setting+".caFile", c.CAFile)
+		pem, err := settingfile.Read(setting+".caFile", c.CAFile)
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
+	"github.com/tripod-cluster/tripod/internal/host/settingfile"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 )
 
@@ -19,7 +20,7 @@ const sshHandshake = 20 * time.Second
 // dialSFTP returns an SFTP client and its connection, which outlive ctx. Close the connection and not the client, whose
 // Close waits for the server. Errors name the configuration key setting.
 func dialSFTP(ctx context.Context, c snapshotapi.SSHConfig, setting string) (_ *sftp.Client, _ net.Conn, err error) {
-	pem, err := readSecret(setting+".keyFile", c.KeyFile)
+	pem, err := settingfile.ReadSecret(setting+".keyFile", c.KeyFile)
 	if err != nil {
 		return nil, nil, err
 	}
