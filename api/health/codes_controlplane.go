@@ -20,6 +20,12 @@ var (
 		NextStep: "Correct what `controld config --check` reports on that peer, and run `systemctl reload controld`.",
 		Page:     "reference/api.md",
 	})
+	DirectoryUnavailable = define(Definition{
+		Code: "directory-unavailable", Severity: SeverityWarning,
+		Title:    "A peer cannot use the LDAP directory, so nobody can log in there",
+		NextStep: "Run `controld login` on that peer, and correct the directory or the setting `ldap`. Existing logins and kubeconfigs still work.",
+		Page:     "security/login.md",
+	})
 	SiteSettingsDiffer = define(Definition{
 		Code: "site-settings-differ", Severity: SeverityWarning,
 		Title:    "The peers have different values for a setting of the site",

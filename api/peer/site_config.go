@@ -25,6 +25,8 @@ type SiteConfig struct {
 	AuthenticationConfig string `json:"authenticationConfig,omitempty" file:"authentication"`
 	// AuthenticationWebhook is the path of a kubeconfig for a server that answers TokenReviews.
 	AuthenticationWebhook string `json:"authenticationWebhook,omitempty" file:"kubeconfig"`
+	// LDAP is the LDAP server or Active Directory against which `kubectl tripod login` checks passwords.
+	LDAP LDAPConfig `json:"ldap,omitzero" apply:"live"`
 	// AuthorizationConfig is the path of an AuthorizationConfiguration, which must include Node and RBAC.
 	AuthorizationConfig string `json:"authorizationConfig,omitempty" file:"authorization"`
 	// EnableAdmissionPlugins has the admission plugins to enable in addition to the default ones.

@@ -83,6 +83,13 @@
 #authenticationConfig: ""
 #authenticationWebhook: ""
 
+# The LDAP server or Active Directory for `kubectl tripod login`. For example:
+# {urls: ["ldaps://ldap.example.com"], caFile: /etc/controld/ldap-ca.crt,
+#  bindDN: "cn=tripod,dc=example,dc=com", bindPasswordFile: /etc/controld/ldap-password,
+#  userBase: "ou=people,dc=example,dc=com", groupBase: "ou=groups,dc=example,dc=com"}
+# See /usr/share/doc/controld/docs/security/login.md.
+#ldap: {}
+
 # AuthorizationConfiguration file that replaces the default authorizer chain. It must
 # include Node and RBAC. When it changes, the peers restart one at a time.
 #authorizationConfig: ""

@@ -92,6 +92,10 @@ func drawValues(t *rapid.T) peer.SiteConfig {
 	maybe(t, &c.BackupKeep, rapid.IntRange(1, 1000).Draw(t, "keep"))
 	maybe(t, &c.BackupKeepMonthly, 0)
 	maybe(t, &c.BackupTime, fmt.Sprintf("%02d:30", rapid.IntRange(0, 23).Draw(t, "hour")))
+	maybe(t, &c.LDAP, peer.LDAPConfig{
+		URLs: []string{"ldaps://ldap.example.com"}, CAFile: "ca", BindDN: awkwardText.Draw(t, "bindDN"), BindPasswordFile: "key",
+		UserBase: "dc=example", GroupBase: "dc=example", GroupFilter: "(member:1.2.840.113556.1.4.1941:={dn})", Lifetime: peer.Duration(time.Hour),
+	})
 	bucket := snapshotapi.S3Config{Endpoint: "https://s3.example.com", Bucket: awkwardText.Draw(t, "bucket"), AccessKeyFile: "access", SecretKeyFile: "key"}
 	maybe(t, &bucket.CAFile, "ca")
 	maybe(t, &c.SnapshotS3, bucket)
