@@ -16,11 +16,12 @@ func InputFiles(cfg peer.Config, unit sandbox.Unit, named ...string) error {
 		cfg.AuthorizationConfig, cfg.AdmissionConfig, cfg.AuditPolicy, cfg.AuditWebhook, cfg.SchedulerConfig))
 }
 
-// CredentialFiles rejects credentials of a destination that the service cannot see. They do not prevent its start.
+// CredentialFiles rejects credentials of a destination or the directory that the service cannot see. They do not prevent its start.
 func CredentialFiles(cfg peer.Config, unit sandbox.Unit) error {
 	return checkVisible(unit,
 		cfg.SnapshotS3.CAFile, cfg.SnapshotS3.AccessKeyFile, cfg.SnapshotS3.SecretKeyFile, cfg.SnapshotSSH.KeyFile,
-		cfg.BackupS3.CAFile, cfg.BackupS3.AccessKeyFile, cfg.BackupS3.SecretKeyFile, cfg.BackupSSH.KeyFile)
+		cfg.BackupS3.CAFile, cfg.BackupS3.AccessKeyFile, cfg.BackupS3.SecretKeyFile, cfg.BackupSSH.KeyFile,
+		cfg.LDAP.CAFile, cfg.LDAP.BindPasswordFile)
 }
 
 func checkVisible(unit sandbox.Unit, paths ...string) (err error) {

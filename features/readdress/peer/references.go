@@ -101,6 +101,7 @@ func settingReferences(cfg peer.Config, apiNames []string, mapping addressmap.Ma
 		{"snapshotSSH.address", cfg.SnapshotSSH.Address},
 		{"backupS3.endpoint", cfg.BackupS3.Endpoint},
 		{"backupSSH.address", cfg.BackupSSH.Address},
+		{"ldap.urls", strings.Join(cfg.LDAP.URLs, " ")},
 		{"The list of `controld certificates names`", strings.Join(apiNames, " ")},
 	} {
 		if address := findOldAddress(setting.value, mapping); address != "" {

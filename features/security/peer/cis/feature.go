@@ -76,5 +76,6 @@ func namedFiles(c peer.Config) []string {
 		c.AuthenticationConfig, c.AuthenticationWebhook, c.AuthorizationConfig, c.AdmissionConfig, c.SchedulerConfig,
 		c.SnapshotS3.CAFile, c.SnapshotS3.AccessKeyFile, c.SnapshotS3.SecretKeyFile, c.SnapshotSSH.KeyFile,
 		c.BackupS3.CAFile, c.BackupS3.AccessKeyFile, c.BackupS3.SecretKeyFile, c.BackupSSH.KeyFile,
+		c.LDAP.CAFile, c.LDAP.BindPasswordFile,
 	}
 }
