@@ -50,7 +50,7 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 		Rules: []rbacv1.PolicyRule{{Verbs: []string{"create"}, APIGroups: []string{""}, Resources: []string{"nodes/checkpoint"}},
 			{Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"nodes/supply"}}},
 	}, {
-		ObjectMeta: meta("tripod:cluster-viewer"), // for `kubectl tripod`; nobody has it by default
+		ObjectMeta: partOfAuditor("tripod:cluster-viewer"), // for `kubectl tripod`; nobody has it by default
 		Rules: []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{
 			"/tripod/v1/inspect/status", "/tripod/v1/inspect/why", "/tripod/v1/inspect/whatif",
 			"/tripod/v1/inspect/whatif-warnings", "/tripod/v1/inspect/report",
@@ -141,7 +141,7 @@ func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) 
 
 func bootstrapRBAC() rbacObjects {
 	passwords := rbacv1.RoleBinding(binding(passwordsRole, passwordsRole, "system:nodes"))
-	objects := rbacObjects{bootstrapRoles(), bootstrapBindings(), []rbacv1.RoleBinding{passwords}}
+	objects := rbacObjects{slices.Concat(bootstrapRoles(), auditorRoles()), bootstrapBindings(), []rbacv1.RoleBinding{passwords}}
 	for _, route := range hostapi.Table(hostapi.PeerAPI) {
 		if route.NodeRole != "" {
 			objects.grantToNodes(route)

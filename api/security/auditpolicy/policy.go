@@ -10,8 +10,12 @@ import (
 const (
 	// InternalGroup is the group of the clients inside controld that act under a name of their own.
 	InternalGroup = "system:tripod:internal"
-	// SetupPath is the route that serves a joining host's apt setup. It is the only path whose reads are recorded.
+	// SetupPath is the route that serves a joining host's apt setup.
 	SetupPath = "/tripod/v1/setup"
+	// SearchPath is the route that searches the audit logs. Only its reads and those of SetupPath are recorded.
+	SearchPath = "/tripod/v1/inspect/audit"
+	// AuditorLabel, with the value "true", adds the rules of a ClusterRole to those of tripod:auditor.
+	AuditorLabel = "tripod.dev/aggregate-to-auditor"
 )
 
 // Default records who changed what, who read Secrets, and who opened a stream into a pod or node. Those streams need a
@@ -31,7 +35,7 @@ rules:
   resources:
   - {group: "", resources: [secrets, pods/exec, pods/attach, pods/portforward, pods/proxy, services/proxy, nodes/proxy]}
 - level: Metadata
-  nonResourceURLs: [` + SetupPath + `]
+  nonResourceURLs: [` + SetupPath + `, ` + SearchPath + `]
 - level: None
   verbs: [get, list, watch]
 - level: None
