@@ -78,7 +78,7 @@ func root() *cobra.Command {
 	cli.AddGroup(c, "Inspect", views.StatusCommand(), views.WhyCommand(), views.WhatifCommand(), doctorCommand(f), views.ReportCommand(), supportBundleCommand(f))
 	cli.AddGroup(c, "Operate", memberCommand(), nodeCommand(), upgradeCommand(), networksCommand(), dnsCommand(), storageCommand(), volumeCommand(), readdressCommand(), fencingCommand(), poweroffCommand())
 	cli.AddGroup(c, "Run applications", supplyCommand(f), applicationsCommand(f), importCommand(), schedulerCommand())
-	cli.AddGroup(c, "Secure", kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), hardenCommand(), auditCommand())
+	cli.AddGroup(c, "Secure", kubeconfigCommand(f), loginCommand(), certificatesCommand(), encryptionCommand(), hardenCommand(), auditCommand())
 	cli.AddGroup(c, "Back up and recover", backupCommand(f), snapshotCommand(f), recoveryKeyCommand(), recoverCommand(f), followCommand(f))
 	c.AddCommand(runCommand(f), reloadCommand(), upkeepCommand(), packageFieldsCommand(), timeSyncCommand(), readdressFilesCommand(f), restoreHintCommand())
 	c.AddCommand(cli.VersionCommand("controld", version, version), cli.ManPageCommand("controld", 8))

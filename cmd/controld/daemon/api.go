@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"k8s.io/apiserver/pkg/apis/audit"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/peer"
@@ -128,6 +129,9 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	}
 	return api.Run(ctx)
 }
+
+// recordAuditEvent is for the handlers of the API port, which run only when the server exists.
+func (p *Peer) recordAuditEvent(event *audit.Event) { p.api.Server().RecordAuditEvent(event) }
 
 // mountRoutes serves the features' routes on the API port. The filters are listed here, because their order decides
 // which requests are authenticated.

@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/splitbrain"
 	applicationspeer "github.com/tripod-cluster/tripod/features/applications/peer"
+	auditpeer "github.com/tripod-cluster/tripod/features/audit/peer"
 	"github.com/tripod-cluster/tripod/features/backup/peer/access"
 	"github.com/tripod-cluster/tripod/features/backup/peer/coordinator"
 	"github.com/tripod-cluster/tripod/features/backup/peer/restore"
@@ -21,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/status"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/why"
 	diskspeer "github.com/tripod-cluster/tripod/features/disks/peer"
+	loginpeer "github.com/tripod-cluster/tripod/features/login/peer"
 	"github.com/tripod-cluster/tripod/features/networks/addresspool"
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
@@ -128,6 +130,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		podholds.Feature(local.API, local.Log),
 		adminaccess.Feature(local, ledger),
 		revocation.Service{Peer: local, Ledger: ledger, Observer: p.seenCertificates, IgnoresRevocations: upgrades.Upgrades.NodeIgnoresRevocations}.Feature(),
+		loginpeer.Feature(local, ledger, p.recordAuditEvent),
+		auditpeer.Feature(local),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),
