@@ -45,9 +45,10 @@ func Run(args []string) int {
 func root() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "kubectl-tripod",
-		Short: "Inspect a Tripod cluster through its API server",
-		Long: "Run the read-only commands of controld with a kubeconfig. They need the\n" +
-			"ClusterRole " + inspectapi.ViewerRole + ". If the API is down, run controld on a peer.",
+		Short: "Log in to a Tripod cluster, and inspect it through its API server",
+		Long: "Log in, search the audit logs, and run the read-only commands of controld with a\n" +
+			"kubeconfig. Those need the ClusterRole " + inspectapi.ViewerRole + ". If the API is\n" +
+			"down, run controld on a peer.",
 		Example:           "  kubectl tripod status\n  kubectl tripod why pod web -n shop",
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
@@ -56,14 +57,16 @@ func root() *cobra.Command {
 	flagNames := clientcmd.RecommendedConfigOverrideFlags("")
 	flagNames.ClusterOverrideFlags.APIServer.ShortName = "s"
 	clientcmd.BindOverrideFlags(overrides, c.PersistentFlags(), flagNames)
+	source := apiSource{clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)}
 	views := inspect.Program{
 		Name:   programName,
-		Source: apiSource{clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)},
+		Source: source,
 		WhyHelp: "NAMESPACE defaults to --namespace, or to that of the context.\n\n" +
 			"Without the ClusterRole " + inspectapi.ViewerRole + ", you can ask about a namespaced\n" +
 			"object that you may get. The answer omits what could describe other namespaces.",
 	}
-	cli.AddGroup(c, "Inspect", views.StatusCommand(), views.WhyCommand(), views.WhatifCommand(), views.ReportCommand())
+	cli.AddGroup(c, "Log in", loginCommand(source))
+	cli.AddGroup(c, "Inspect", views.StatusCommand(), views.WhyCommand(), views.WhatifCommand(), views.ReportCommand(), auditCommand(source))
 	c.AddCommand(cli.ManPageCommand(programName, 1))
 	cli.Finish(c)
 	c.Annotations[cobra.CommandDisplayNameAnnotation] = programName

@@ -80,14 +80,22 @@ func (s apiSource) checkLimits() error {
 	return nil
 }
 
-// Send implements hostapi.Target.
-func (s apiSource) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
+func (s apiSource) restConfig() (*rest.Config, error) {
 	if err := s.checkLimits(); err != nil {
 		return nil, err
 	}
 	config, err := s.kubeconfig.ClientConfig()
 	if err != nil {
 		return nil, fmt.Errorf("load the kubeconfig: %w", err)
+	}
+	return config, nil
+}
+
+// Send implements hostapi.Target.
+func (s apiSource) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
+	config, err := s.restConfig()
+	if err != nil {
+		return nil, err
 	}
 	server, _, err := rest.DefaultServerUrlFor(config)
 	if err != nil {
@@ -110,7 +118,7 @@ func explainError(err error) error {
 	case errors.Is(err, hostapi.ErrUnreachable):
 		return fmt.Errorf("%w; if the API is down, run `controld status` on a peer", err)
 	case hasStatus(err, http.StatusUnauthorized):
-		return errors.New("the server rejected the credentials: log in again, or renew the kubeconfig")
+		return errors.New("the server rejected the credentials: run `kubectl tripod login` again, or renew the kubeconfig")
 	case !hasStatus(err, http.StatusForbidden):
 		return err
 	}
