@@ -35,6 +35,7 @@ func TestSettings(t *testing.T) {
 		{"missing-manifests", s.testMissingManifests},
 		{"named-images", s.testNamedImages},
 		{"edit", s.testEdit},
+		{"login", s.testLogin},
 		{"restart", s.testRestartForSetting},
 		{"by-hand", s.testRestartsByHand},
 		{"take-back", s.testTakeBack},
