@@ -107,8 +107,14 @@ func (s site) testRefusals(t *testing.T) {
 
 func (s site) testRevocation(t *testing.T) {
 	files := []string{s.logIn(t, "alee"), s.logIn(t, " ann  LEE")}
-	_, err := hostapi.Call(t.Context(), s.socket, securityapi.RevokeUserRoute, securityapi.RevokeRequest{Name: "ldap:ann lee"})
-	must(t, err)
+	result, err := hostapi.Call(t.Context(), s.socket, securityapi.RevokeUserRoute, securityapi.RevokeRequest{Name: "Ann Lee"})
+	if err != nil || !strings.Contains(fmt.Sprint(result.Gaps), `"ldap:ann lee" is still logged in`) {
+		t.Errorf("got %+v, %v without the prefix, want a gap that names the person", result, err)
+	}
+	result, err = hostapi.Call(t.Context(), s.socket, securityapi.RevokeUserRoute, securityapi.RevokeRequest{Name: "LDAP: Ann  Lee"})
+	if err != nil || !result.LogsIn || len(result.Gaps) > 0 {
+		t.Errorf("got %+v, %v for another spelling, want the person's logins revoked", result, err)
+	}
 	for _, file := range files {
 		await(t, "the revocation", func() error {
 			if who, err := whoAmI(t, file); !apierrors.IsUnauthorized(err) {

@@ -21,7 +21,7 @@ func (r revoker) revokeUser(ctx context.Context, q securityapi.RevokeRequest) (s
 	if node, isNode := strings.CutPrefix(q.Name, credentials.NodePrefix); isNode {
 		return securityapi.Revoked{}, fmt.Errorf("%s is a node: run `controld node remove %s`", q.Name, node)
 	}
-	return r.revoke(ctx, q.Name)
+	return r.revokeAsTyped(ctx, q.Name)
 }
 
 func (r revoker) revoke(ctx context.Context, user string) (securityapi.Revoked, error) {
