@@ -119,6 +119,9 @@ func bundleCommand() *cobra.Command {
 			}
 			packages, images := b.Count()
 			fmt.Fprintf(c.OutOrStdout(), "%s: packages: %d, images: %d, signed by %s\n", out, packages, images, key.Fingerprint())
+			if mode := b.Mode(); mode != 0o644 {
+				c.PrintErrf("not everyone may read the inputs, so the bundle keeps their mode, %04o\n", mode)
+			}
 			if len(suites) > 0 {
 				fmt.Fprintf(c.OutOrStdout(), "suites: %s\n", strings.Join(b.Suites(), " "))
 			}

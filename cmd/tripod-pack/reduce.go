@@ -79,11 +79,15 @@ func writeUpdate(c *cobra.Command, full archive.Tree, inventoryFile, out string)
 	if err != nil {
 		return err
 	}
+	mode := os.FileMode(0o644) // An update's files have other names, so each gets the strictest mode of the bundle.
+	for _, f := range full {
+		mode &^= f.DeniedRead
+	}
 	files := map[string]pack.File{}
 	for name, f := range update {
-		files[name] = pack.File{File: f, Mode: 0o644}
+		files[name] = pack.File{File: f, Mode: mode}
 	}
-	if err := pack.Write(out, 0o644, func(w io.Writer) error { return pack.Tar(w, pack.Name(out), files, date) }); err != nil {
+	if err := pack.Write(out, mode, func(w io.Writer) error { return pack.Tar(w, pack.Name(out), files, date) }); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(c.OutOrStdout(), "%s: left out %.1f MiB that the site has (packages: %d, image blobs: %d)\n", out, float64(saved.Bytes)/(1<<20), saved.Packages, saved.Blobs)

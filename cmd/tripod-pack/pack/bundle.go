@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -77,7 +78,7 @@ func (b *Bundle) readMember(ctx context.Context, file string) (name string, m bu
 	if err != nil {
 		return "", m, err
 	}
-	name, m = filepath.Base(file), bundleMember{File: File{f, 0o644}, sourcePath: file}
+	name, m = filepath.Base(file), bundleMember{File: File{f, 0o644 &^ f.DeniedRead}, sourcePath: file}
 	switch {
 	case isSecretKeyFile(f):
 		return "", m, errors.New("this is a secret key, which must not be distributed: the public key is next to it, in FILE.gpg")
@@ -93,11 +94,12 @@ func (b *Bundle) readMember(ctx context.Context, file string) (name string, m bu
 		return "", m, errors.New("the file name must begin with a letter or digit, and contain only letters, digits and . _ + ~ -: rename it")
 	case tarSuffix.MatchString(name):
 		m.File.File, m.images, err = ReadImages(&b.Opened, f)
+		m.DeniedRead = f.DeniedRead
 		return "images/" + tarSuffix.ReplaceAllString(name, "") + ".tar", m, err
 	case reservedNamePattern.MatchString(name):
 		return "", m, errors.New("the file name is reserved for a part of a repository: rename it")
 	case fi.Mode()&0o100 != 0:
-		m.Mode = 0o755
+		m.Mode |= 0o111
 	}
 	return name, m, nil
 }
@@ -131,7 +133,9 @@ func (b *Bundle) addMember(name string, m bundleMember) (err error) {
 	}
 	for at, other := range b.members {
 		if at == name && other.sum == m.sum {
-			m.Mode |= other.Mode // so that the mode does not depend on the order of the inputs
+			// The mode does not depend on the order of the inputs.
+			m.DeniedRead |= other.DeniedRead
+			m.Mode = (m.Mode | other.Mode) &^ m.DeniedRead
 		} else if strings.EqualFold(at, name) { // USB drives often have case-insensitive file systems
 			return fmt.Errorf("its path in the bundle, %s, collides with the different file %s: leave one out", name, other.sourcePath)
 		}
@@ -160,6 +164,15 @@ func (b *Bundle) Count() (packages, images int) {
 	return packages, images
 }
 
+// Mode returns the mode of the bundle as an archive. Whoever may not read one of the members may not read the archive.
+func (b *Bundle) Mode() fs.FileMode {
+	mode := fs.FileMode(0o644)
+	for _, m := range b.members {
+		mode &^= m.DeniedRead
+	}
+	return mode
+}
+
 // Name returns the name of the bundle at the path out. It is also the top-level directory in the archive.
 func Name(out string) string { return strings.TrimSuffix(filepath.Base(out), ".tar") }
 
@@ -176,7 +189,7 @@ func (b *Bundle) Write(out string, key apt.Key, date time.Time) error {
 	case strings.HasPrefix(filepath.Base(out), "."):
 		return fmt.Errorf("%s: the name must not begin with a dot, because it is also the name of the directory in the archive", out)
 	}
-	return Write(out, 0o644, func(w io.Writer) error { return Tar(w, Name(out), files, date) })
+	return Write(out, b.Mode(), func(w io.Writer) error { return Tar(w, Name(out), files, date) })
 }
 
 // signedFiles returns the bundle's members together with the Packages index and the signed InRelease.

@@ -149,7 +149,7 @@ func TestBundle_Reproducible(t *testing.T) {
 	first, second := filepath.Join(t.TempDir(), "b.tar"), filepath.Join(t.TempDir(), "b.tar")
 	pt.Must(t, bundle(t, key, first, in...))
 	slices.Reverse(in)
-	pt.Run(t, "chmod", append([]string{"go="}, in...)...)
+	pt.Run(t, "chmod", append([]string{"go+w,go-x"}, in...)...) // Only the read permissions are part of a bundle.
 	pt.Run(t, "touch", append([]string{"-d", "2001-02-03"}, in...)...)
 	pt.Must(t, bundle(t, key, second, append(in, in[1])...))
 	if pt.Read(t, first) != pt.Read(t, second) {

@@ -34,10 +34,15 @@ const maxZstdWindow = 512 << 20
 type File struct {
 	io.ReaderAt
 	Size int64
+	// DeniedRead has those read permissions of the group and of others (0o044) that the file lacks, or that the archive
+	// around it lacks.
+	DeniedRead fs.FileMode
 }
 
+func deniedRead(mode fs.FileMode) fs.FileMode { return 0o044 &^ mode }
+
 // Bytes returns a File backed by b.
-func Bytes(b []byte) File { return File{bytes.NewReader(b), int64(len(b))} }
+func Bytes(b []byte) File { return File{ReaderAt: bytes.NewReader(b), Size: int64(len(b))} }
 
 // Reader returns a new reader positioned at the start of the file.
 func (f File) Reader() *io.SectionReader { return io.NewSectionReader(f, 0, f.Size) }
@@ -88,7 +93,7 @@ func (o *Opened) File(name string) (File, error) {
 		return File{}, err
 	}
 	o.files = append(o.files, f)
-	return File{f, fi.Size()}, nil
+	return File{f, fi.Size(), deniedRead(fi.Mode())}, nil
 }
 
 // isIgnored reports whether a name is a hidden file or metadata that operating systems leave on removable media.
@@ -136,6 +141,7 @@ var errNotTar = errors.New("not a tar archive, or damaged or cut off: copy it ag
 
 // Tar returns the files of a tar archive. A compressed archive is first decompressed into a temporary file.
 func (o *Opened) Tar(f File) (Tree, error) {
+	denied := f.DeniedRead
 	plain, err := Decompressed(f)
 	if err == nil && plain != nil {
 		f, err = o.spoolTar(plain)
@@ -163,7 +169,7 @@ func (o *Opened) Tar(f File) (Tree, error) {
 		switch offset, _ := section.Seek(0, io.SeekCurrent); {
 		case isIgnored(path.Base(name)):
 		case h.Typeflag == tar.TypeReg:
-			t[name] = File{io.NewSectionReader(f, offset, h.Size), h.Size}
+			t[name] = File{io.NewSectionReader(f, offset, h.Size), h.Size, denied | deniedRead(fs.FileMode(h.Mode))}
 		case h.Typeflag == tar.TypeLink:
 			links[name] = cleanEntryName(h.Linkname)
 		case h.Typeflag == tar.TypeSymlink: // docker save writes duplicate layers as symlinks

@@ -46,7 +46,7 @@ func (r repeatingReader) ReadAt(p []byte, offset int64) (n int, err error) {
 }
 
 func TestTar_RefusesInputPastALimit(t *testing.T) {
-	terabyteOf := func(h tar.Header) File { return File{repeatingReader(tarEntries(t, h)), 1 << 40} }
+	terabyteOf := func(h tar.Header) File { return File{ReaderAt: repeatingReader(tarEntries(t, h)), Size: 1 << 40} }
 	long := strings.Repeat("n", maxNameBytes)
 	files := make([]tar.Header, maxFiles+1)
 	for i := range files {

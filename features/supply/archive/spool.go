@@ -71,7 +71,7 @@ func (o *Opened) Spool(r io.Reader) (File, error) {
 		return File{}, err
 	}
 	_, err = io.Copy(s, r)
-	return File{s.file, s.size}, err
+	return File{ReaderAt: s.file, Size: s.size}, err
 }
 
 // spoolTar is Spool for a tar stream. It checks each header before it writes the content behind it, so that a stream that is
@@ -108,5 +108,5 @@ func (o *Opened) spoolTar(r io.Reader) (File, error) {
 	if _, err := io.CopyN(io.Discard, r, maxTrailingPaddingBytes); !errors.Is(err, io.EOF) {
 		return File{}, cmp.Or(err, errNotTar)
 	}
-	return File{s.file, s.size}, nil
+	return File{ReaderAt: s.file, Size: s.size}, nil
 }
