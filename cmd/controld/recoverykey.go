@@ -57,7 +57,7 @@ previous key.`,
 // recoveryKeyStore is what setRecoveryKey needs from the local peer.
 type recoveryKeyStore interface {
 	Status(context.Context) (peer.Status, error)
-	SetRecoveryKey(ctx context.Context, public string) error
+	SetRecoveryKey(ctx context.Context, key securityapi.RecoveryKeyRequest) error
 }
 
 func localRecoveryKeyStore() recoveryKeyStore {
@@ -87,18 +87,18 @@ func setRecoveryKey(ctx context.Context, cluster recoveryKeyStore, file recovery
 		case err != nil:
 			return err
 		case current.RecoveryKeys == 0:
-		case file.publicKey != "":
+		case file.recipient.Public != "":
 			result.RecoveryKeyFile = file.path
 			return nil
 		case policy == keepExistingKey:
 			return nil
 		}
 	}
-	toPrint, public, err := prepareRecoveryKey(file)
+	toPrint, recipient, err := prepareRecoveryKey(file)
 	if err != nil {
 		return err
 	}
-	if err := cluster.SetRecoveryKey(ctx, public); err != nil {
+	if err := cluster.SetRecoveryKey(ctx, securityapi.RecoveryKeyRequest{Public: recipient.Public, AuthenticationKey: recipient.AuthenticationKey}); err != nil {
 		return err
 	}
 	result.Changed, result.RecoveryKey, result.RecoveryKeyFile = true, toPrint, file.path
@@ -113,7 +113,7 @@ func previewRecoveryKey(ctx context.Context, out io.Writer, file recoveryKeyFile
 	case err != nil:
 	case current.RecoveryKeys == 0:
 		fmt.Fprintln(out, "This gives the cluster its first recovery key.")
-	case file.publicKey != "":
+	case file.recipient.Public != "":
 		fmt.Fprintln(out, "The file holds the cluster's recovery key, so the key stays the same.")
 	default:
 		fmt.Fprintln(out, "This replaces the recovery key. The current key will not open new snapshots.")
@@ -130,21 +130,24 @@ func currentRecoveryKey(ctx context.Context, cluster recoveryKeyStore, file reco
 		err = fmt.Errorf("this peer is waiting for %s: run this again when it serves", status.Waiting)
 	case status.Authorities.Problem != "":
 		err = errors.New(status.Authorities.Problem)
-	case status.Authorities.RecoveryKeys > 0 && file.publicKey != "" && file.publicKey != status.Authorities.RecoveryPublicKey:
+	case status.Authorities.RecoveryKeys > 0 && file.recipient.Public != "" && file.recipient.Public != status.Authorities.RecoveryPublicKey:
 		err = fmt.Errorf("%s holds a key that is not the cluster's current recovery key: keep it for older snapshots, and name another file", file.path)
 	}
 	return status.Authorities, err
 }
 
 // prepareRecoveryKey takes the key in an existing file, or generates one. It returns the secret only if there is no file.
-func prepareRecoveryKey(file recoveryKeyFile) (secret, public string, err error) {
-	if file.publicKey != "" {
-		return "", file.publicKey, nil
+func prepareRecoveryKey(file recoveryKeyFile) (secret string, recipient seal.RecoveryRecipient, err error) {
+	if file.recipient.Public != "" {
+		return "", file.recipient, nil
 	}
-	if secret, public, err = seal.NewRecoveryKey(); err != nil || file.path == "" {
-		return secret, public, err
+	if secret, _, err = seal.NewRecoveryKey(); err != nil {
+		return "", recipient, err
 	}
-	return "", public, file.write(secret)
+	if recipient, err = seal.ParseRecoveryRecipient(secret); err != nil || file.path == "" {
+		return secret, recipient, err
+	}
+	return "", recipient, file.write(secret)
 }
 
 func printRecoveryKey(w io.Writer, result changeResult) (err error) {

@@ -21,7 +21,7 @@ const recoveryKeyFileUsage = "write the recovery key to this file with mode 0600
 // recoveryKeyFile is the file that --recovery-key-file names. The zero value means that the key is printed.
 type recoveryKeyFile struct {
 	path      string
-	publicKey string // of the key in the file, or "" if the file does not exist
+	recipient seal.RecoveryRecipient // of the key in the file, or empty if the file does not exist
 }
 
 // openRecoveryKeyFile reads the file, or checks that it can be created.
@@ -39,7 +39,7 @@ func openRecoveryKeyFile(path string) (recoveryKeyFile, error) {
 			err = fmt.Errorf("%w: choose a file in an existing, writable directory", err)
 		}
 	case err == nil:
-		file.publicKey, err = readRecoveryPublicKey(path, info.Mode())
+		file.recipient, err = readRecoveryRecipient(path, info.Mode())
 	}
 	if err != nil {
 		return file, fmt.Errorf("--recovery-key-file %s: %w", path, err)
@@ -47,19 +47,19 @@ func openRecoveryKeyFile(path string) (recoveryKeyFile, error) {
 	return file, nil
 }
 
-func readRecoveryPublicKey(path string, mode fs.FileMode) (string, error) {
+func readRecoveryRecipient(path string, mode fs.FileMode) (seal.RecoveryRecipient, error) {
 	text, err := inputlimit.File.ReadFile(path)
 	if err != nil {
-		return "", err
+		return seal.RecoveryRecipient{}, err
 	}
-	public, err := seal.RecoveryPublicKey(string(textfile.Normalize(text)))
+	recipient, err := seal.ParseRecoveryRecipient(string(textfile.Normalize(text)))
 	if err != nil {
-		return "", fmt.Errorf("the file exists and is not overwritten (%w): choose another name", err)
+		return seal.RecoveryRecipient{}, fmt.Errorf("the file exists and is not overwritten (%w): choose another name", err)
 	}
 	if mode.Perm()&0o077 != 0 {
-		return "", errors.New("other users have access to the file: run `chmod 600` on it")
+		return seal.RecoveryRecipient{}, errors.New("other users have access to the file: run `chmod 600` on it")
 	}
-	return public, nil
+	return recipient, nil
 }
 
 func (f recoveryKeyFile) write(secret string) error {

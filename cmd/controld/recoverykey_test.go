@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/features/security/securityapi"
 )
 
 type fakeRecoveryKeyStore struct {
@@ -19,11 +20,14 @@ func (s *fakeRecoveryKeyStore) Status(context.Context) (peer.Status, error) {
 	return peer.Status{Ready: true, Authorities: s.state}, nil
 }
 
-func (s *fakeRecoveryKeyStore) SetRecoveryKey(_ context.Context, public string) error {
+func (s *fakeRecoveryKeyStore) SetRecoveryKey(_ context.Context, key securityapi.RecoveryKeyRequest) error {
+	if len(key.AuthenticationKey) == 0 {
+		return errors.New("the authentication key is missing")
+	}
 	if s.down {
 		return errors.New("no quorum")
 	}
-	s.state = peer.AuthoritiesStatus{RecoveryKeys: 1, RecoveryPublicKey: public}
+	s.state = peer.AuthoritiesStatus{RecoveryKeys: 1, RecoveryPublicKey: key.Public}
 	return nil
 }
 
@@ -53,7 +57,7 @@ func TestSetRecoveryKey_WithFile(t *testing.T) {
 			t.Errorf("got %+v, %v; want %+v", result, err, step)
 		}
 		// Opening the file also checks its mode.
-		if file, err = openRecoveryKeyFile(file.path); err != nil || step.current && file.publicKey != cluster.state.RecoveryPublicKey {
+		if file, err = openRecoveryKeyFile(file.path); err != nil || step.current && file.recipient.Public != cluster.state.RecoveryPublicKey {
 			t.Errorf("%s: got %+v, %v; want the key %s", step.name, file, err, cluster.state.RecoveryPublicKey)
 		}
 	}

@@ -24,7 +24,7 @@ const (
 	hkdfInfo      = "tripod sealed document"
 )
 
-// clusterKey encrypts and decrypts file keys with the private key of one cluster CA.
+// clusterKey encrypts and decrypts file keys with the private key of one cluster CA, or with another secret of the cluster.
 type clusterKey struct {
 	caHash string
 	secret []byte

@@ -41,15 +41,6 @@ func ParseRecoveryKey(text string) (age.Identity, error) {
 	return ids, nil
 }
 
-// RecoveryPublicKey returns the public half of the last key in text, which has a format that ParseRecoveryKey accepts.
-func RecoveryPublicKey(text string) (string, error) {
-	keys, err := parseRecoveryKeys(text)
-	if err != nil {
-		return "", err
-	}
-	return keys[len(keys)-1].Recipient().String(), nil
-}
-
 // ExtractRecoveryKeys returns only the keys in text, one on each line. text has a format that ParseRecoveryKey accepts.
 func ExtractRecoveryKeys(text string) (string, error) {
 	keys, err := parseRecoveryKeys(text)

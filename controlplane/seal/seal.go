@@ -30,6 +30,8 @@ type Contents struct {
 	Encryption []byte `json:"encryption,omitempty"`
 	// Recovery are the age public keys ("age1…") that can open the document.
 	Recovery []string `json:"recovery,omitempty"`
+	// RecoveryAuthentication has the RecoveryRecipient.AuthenticationKey of those keys. 0.2.0 drops it.
+	RecoveryAuthentication map[string][]byte `json:"recoveryAuthentication,omitempty"`
 	// SecretKeys are the cluster's own keys for encryption at rest. The first one encrypts.
 	SecretKeys SecretKeys `json:"secretKeys,omitempty"`
 }
@@ -63,12 +65,20 @@ func (c Contents) Recipients() ([]age.Recipient, error) {
 	if len(to) == 0 {
 		return nil, errors.New("a sealed document needs the CAs of its cluster")
 	}
+	recovery, err := c.recoveryRecipients()
+	return append(to, recovery...), err
+}
+
+func (c Contents) recoveryRecipients() (to []age.Recipient, _ error) {
 	for _, s := range c.Recovery {
 		r, err := age.ParseX25519Recipient(s)
 		if err != nil {
 			return nil, fmt.Errorf("seal for the recovery key %q: %w", s, err)
 		}
 		to = append(to, r)
+		if secret := c.RecoveryAuthentication[s]; len(secret) > 0 {
+			to = append(to, authenticatingKey(secret))
+		}
 	}
 	return to, nil
 }

@@ -48,6 +48,14 @@ func (o *RestoreOptions) keepCurrentKeys(s, replaced *store.Store, r restoreTarg
 	document := seal.Contents{Cluster: r.id.Cluster.WithGrownNetworks(snapshot.Cluster), Encryption: keys.activeConfig, SecretKeys: keys.Cluster,
 		Authorities: restoredCAs(snapshot.Authorities, generations, isCurrent),
 		Recovery:    validRecoveryKeys(snapshot.Recovery, own.Recovery, isCurrent || r.hasRetiredCAs, printf)}
+	document.RecoveryAuthentication = map[string][]byte{}
+	for _, public := range document.Recovery {
+		for _, source := range []seal.Contents{snapshot, own} {
+			if key := source.RecoveryAuthentication[public]; len(key) > 0 {
+				document.RecoveryAuthentication[public] = key
+			}
+		}
+	}
 	if !slices.EqualFunc(document.Authorities, snapshot.Authorities, func(a, b pki.Generation) bool { return a.ID() == b.ID() }) {
 		printf("The cluster keeps its current CAs.\n")
 	}

@@ -75,6 +75,9 @@ func storedValue(t *testing.T, s *store.Store, key string) []byte {
 
 func TestRestore_KeepsNewestKeysAndRetirement(t *testing.T) {
 	old, current := hardenedDocuments(t)
+	for _, document := range []*seal.Contents{&old, &current} {
+		document.SetRecovery(seal.RecoveryRecipient{Public: document.Recovery[0], AuthenticationKey: []byte("of " + document.Recovery[0])})
+	}
 	restoredEarlier := stateWithDocument(t, old, 100, nil)
 	must(t, restoredEarlier.Rebase(1000, true))
 	for name, c := range map[string]struct {
@@ -93,6 +96,11 @@ func TestRestore_KeepsNewestKeysAndRetirement(t *testing.T) {
 		must(t, err, openErr)
 		if len(got.Recovery) != c.wantRecoveryKeys || !slices.Contains(got.Recovery, current.Recovery[0]) || strings.Contains(out, "controld recovery-key") != (c.wantRecoveryKeys > 1) {
 			t.Errorf("%s: got the recovery keys %q and the output %q, want %d with the newest, and a warning about any other", name, got.Recovery, out, c.wantRecoveryKeys)
+		}
+		for _, public := range got.Recovery {
+			if key := string(got.RecoveryAuthentication[public]); key != "of "+public {
+				t.Errorf("%s: got the authentication key %q, want that of %s", name, key, public)
+			}
 		}
 		if want := slices.Concat(current.SecretKeys, old.SecretKeys); fmt.Sprint(got.SecretKeys) != fmt.Sprint(want) || len(got.Authorities) != 1 {
 			t.Errorf("%s: got the encryption keys %v and %d CA generations, want %v and 1", name, got.SecretKeys, len(got.Authorities), want)

@@ -64,6 +64,7 @@ func Next(s Observation) Step {
 			return Step{}
 		}
 		doc := seal.Contents{Cluster: s.Cluster, Authorities: s.Known, Encryption: s.LastDocument.Encryption, Recovery: s.LastDocument.Recovery}
+		doc.RecoveryAuthentication = s.LastDocument.RecoveryAuthentication
 		if len(doc.Encryption) == 0 {
 			doc.Encryption = s.Encryption
 		}

@@ -335,11 +335,11 @@ func (k *CARotator) Change(ctx context.Context, f func(Observation) (*seal.Conte
 	}
 }
 
-// SetRecovery replaces all recovery keys of the document with the given public key.
-func (k *CARotator) SetRecovery(ctx context.Context, public string) error {
+// SetRecovery replaces all recovery keys of the document with the given one.
+func (k *CARotator) SetRecovery(ctx context.Context, key seal.RecoveryRecipient) error {
 	return k.Change(ctx, func(s Observation) (*seal.Contents, error) {
 		c := *s.Document
-		c.Recovery = []string{public}
+		c.SetRecovery(key)
 		return &c, nil
 	})
 }

@@ -385,7 +385,7 @@ func TestSetRecovery_ReplacesPreviousKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		secrets = append(secrets, secret)
-		if err := c.newRotator("a").SetRecovery(t.Context(), public); err != nil {
+		if err := c.newRotator("a").SetRecovery(t.Context(), seal.RecoveryRecipient{Public: public}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -412,7 +412,7 @@ func TestChange_WaitsForDocument(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	changed := make(chan error, 1)
-	go func() { changed <- c.newRotator("b").SetRecovery(ctx, "age1nobody") }()
+	go func() { changed <- c.newRotator("b").SetRecovery(ctx, seal.RecoveryRecipient{Public: "age1nobody"}) }()
 	c.reconcilePeers("a")
 	if err := <-changed; err == nil || !strings.Contains(err.Error(), "age1nobody") {
 		t.Errorf("got %v, want an error about the invalid key", err)

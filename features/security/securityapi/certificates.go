@@ -28,9 +28,9 @@ var (
 	})
 )
 
-// SetRecoveryKey replaces all recovery keys of the sealed document with the given public key.
-func (c Client) SetRecoveryKey(ctx context.Context, public string) error {
-	return hostapi.Do(ctx, c.admin, SetRecoveryKeyRoute, RecoveryKeyRequest{Public: public})
+// SetRecoveryKey replaces all recovery keys of the sealed document with the given one.
+func (c Client) SetRecoveryKey(ctx context.Context, key RecoveryKeyRequest) error {
+	return hostapi.Do(ctx, c.admin, SetRecoveryKeyRoute, key)
 }
 
 // AllCertificates lists the CAs and certificates of a cluster.
@@ -80,6 +80,8 @@ func (c Client) RetireAuthorities(ctx context.Context) error {
 // RecoveryKeyRequest carries the public half of a recovery key.
 type RecoveryKeyRequest struct {
 	Public string `json:"public"`
+	// AuthenticationKey is a secret that is derived from the recovery key. See seal.RecoveryRecipient.
+	AuthenticationKey []byte `json:"authenticationKey,omitempty"`
 }
 
 // RotationQuery has the options of a CA rotation.

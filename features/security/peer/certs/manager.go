@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/operations"
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/security/authorities"
 	"github.com/tripod-cluster/tripod/features/security/peer/encryption"
 	"github.com/tripod-cluster/tripod/features/security/securityapi"
@@ -158,7 +159,7 @@ func (m *Manager) Routes() []hostapi.Handler {
 			return m.Rotator.Change(ctx, authorities.CARequestCancellation)
 		})),
 		hostapi.Handle(securityapi.SetRecoveryKeyRoute, hostapi.NoResponse(func(ctx context.Context, q securityapi.RecoveryKeyRequest) error {
-			return m.Rotator.SetRecovery(ctx, q.Public)
+			return m.Rotator.SetRecovery(ctx, seal.RecoveryRecipient{Public: q.Public, AuthenticationKey: q.AuthenticationKey})
 		})),
 		hostapi.Handle(securityapi.RotateCAsRoute, hostapi.NoResponse(func(ctx context.Context, q securityapi.RotationQuery) error {
 			if q.SelfSigned {

@@ -322,7 +322,7 @@ func TestRecoveryKey_SurvivesDeletedDocument(t *testing.T) {
 	c := newCluster(t, true)
 	secret, public, err := seal.NewRecoveryKey()
 	must(t, err)
-	must(t, c.rotator(c.local).SetRecovery(t.Context(), public))
+	must(t, c.rotator(c.local).SetRecovery(t.Context(), seal.RecoveryRecipient{Public: public}))
 	c.sync()
 	c.propose(c.local, &pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(seal.Key)}})
 	c.sync()
