@@ -193,7 +193,7 @@ func TestDamagedFilesAreRefused(t *testing.T) {
 	if _, _, err := Read(t.TempDir(), Options{}); err == nil || !strings.Contains(err.Error(), "regular file") {
 		t.Errorf("a directory: %v", err)
 	}
-	if sum, err := Verify(path); err != nil || len(sum) != 64 {
+	if sum, err := Verify(path, nil); err != nil || len(sum) != 64 {
 		t.Errorf("%q, %v", sum, err)
 	}
 }

@@ -26,6 +26,35 @@ type Options struct {
 	// was copied from a server's directory, or wrong. Its pages are checked all
 	// the same.
 	SkipHashCheck bool
+	// Unwrap is nil if the file is the database itself.
+	Unwrap Unwrap
+}
+
+// Unwrap returns the database inside a file, such as an encrypted one, and its size.
+type Unwrap func(file *os.File, size int64) (io.ReaderAt, int64, error)
+
+// File is an open database.
+type File struct {
+	io.ReaderAt
+	io.Closer
+	Size int64
+}
+
+// Open opens a file without reading the database. unwrap may be nil.
+func Open(path string, unwrap Unwrap) (File, error) {
+	f, size, err := open(path)
+	if err != nil {
+		return File{}, err
+	}
+	if unwrap == nil {
+		return File{f, f, size}, nil
+	}
+	database, size, err := unwrap(f, size)
+	if err != nil {
+		f.Close()
+		return File{}, err
+	}
+	return File{database, f, size}, nil
 }
 
 // Info is what a file holds.
@@ -60,11 +89,12 @@ func hasSum(n int64) bool { return n%512 == sha256.Size }
 // that are about the file's content wrap store.ErrDamagedSnapshot and name the
 // file and the byte.
 func Read(path string, o Options) (*store.Store, Info, error) {
-	f, size, err := open(path)
+	f, err := Open(path, o.Unwrap)
 	if err != nil {
 		return nil, Info{}, err
 	}
 	defer f.Close()
+	size := f.Size
 	sum, verified, err := check(f, size, path, o)
 	if err != nil {
 		return nil, Info{}, err
@@ -74,14 +104,14 @@ func Read(path string, o Options) (*store.Store, Info, error) {
 	return s, info, err
 }
 
-// Verify compares a file's checksum with its bytes, and returns it in hex.
-func Verify(path string) (string, error) {
-	f, size, err := open(path)
+// Verify compares a file's checksum with its bytes, and returns it in hex. unwrap may be nil.
+func Verify(path string, unwrap Unwrap) (string, error) {
+	f, err := Open(path, unwrap)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	sum, _, err := check(f, size, path, Options{})
+	sum, _, err := check(f, f.Size, path, Options{})
 	return hex.EncodeToString(sum), err
 }
 
@@ -172,11 +202,12 @@ func newReader(r io.ReaderAt, size int64, name string) (*reader, error) {
 // order of revisions, a tombstone with Version 0. An error of f counts as damage of the
 // file. Keys and LeasesMissing of the Info are not known.
 func Scan(path string, o Options, f func(*mvccpb.KeyValue) error) (Info, error) {
-	file, size, err := open(path)
+	file, err := Open(path, o.Unwrap)
 	if err != nil {
 		return Info{}, err
 	}
 	defer file.Close()
+	size := file.Size
 	sum, verified, err := check(file, size, path, o)
 	if err != nil {
 		return Info{}, err

@@ -72,7 +72,7 @@ func TestStreamIsTheFile(t *testing.T) {
 		if got := streamed(t, sn); !bytes.Equal(got, file) {
 			t.Fatalf("the stream has %d bytes and is not the file, of %d", len(got), len(file))
 		}
-		if _, err := Verify(path); err != nil {
+		if _, err := Verify(path, nil); err != nil {
 			t.Fatal(err)
 		}
 		db := openBolt(t, path)

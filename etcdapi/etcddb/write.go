@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -81,7 +82,15 @@ type Member struct {
 // Write writes a snapshot with its checksum to path, which must not exist, and
 // has it on disk when it returns. It needs what a Stream does. On an error no file is
 // left.
-func Write(path string, sn *store.Snapshot, o Origin) (err error) {
+func Write(path string, sn *store.Snapshot, o Origin) error {
+	return WriteThrough(path, sn, o, nil)
+}
+
+// Filter returns a writer that encodes its input to w, and finishes when it is closed.
+type Filter func(w io.Writer) (io.WriteCloser, error)
+
+// WriteThrough is like Write, but passes the bytes through filter unless that is nil.
+func WriteThrough(path string, sn *store.Snapshot, o Origin, filter Filter) (err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("make the snapshot file: %w", err)
@@ -94,7 +103,7 @@ func Write(path string, sn *store.Snapshot, o Origin) (err error) {
 	}()
 	s, err := NewStream(sn, o)
 	if err == nil {
-		_, err = s.WriteTo(pacedwriter.Writer(f, f.Sync))
+		err = s.writeThrough(pacedwriter.Writer(f, f.Sync), filter)
 	}
 	if err == nil {
 		err = f.Sync()
@@ -103,6 +112,21 @@ func Write(path string, sn *store.Snapshot, o Origin) (err error) {
 		return fmt.Errorf("write the snapshot %s: %w", path, err)
 	}
 	return syncDir(filepath.Dir(path))
+}
+
+func (s *Stream) writeThrough(w io.Writer, filter Filter) error {
+	if filter == nil {
+		_, err := s.WriteTo(w)
+		return err
+	}
+	filtered, err := filter(w)
+	if err != nil {
+		return err
+	}
+	if _, err := s.WriteTo(filtered); err != nil {
+		return err
+	}
+	return filtered.Close()
 }
 
 func syncDir(dir string) error {

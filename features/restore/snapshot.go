@@ -32,6 +32,7 @@ type Decrypt = func(key string, stored []byte) ([]byte, error)
 type Source struct {
 	Path          string
 	SkipHashCheck bool
+	Unwrap        etcddb.Unwrap // nil for a plain file
 	// DocumentKey is the store key of the sealed document. NewDecrypt receives its value, or nil if there is none.
 	DocumentKey string
 	NewDecrypt  func(document []byte) Decrypt
@@ -95,7 +96,7 @@ func ReadSnapshot(ctx context.Context, source Source, namespace string) (*State,
 // Namespaces returns the sorted names of the namespaces in the snapshot.
 func (s Source) Namespaces(ctx context.Context) ([]string, error) {
 	names := map[string]bool{}
-	_, err := etcddb.Scan(s.Path, etcddb.Options{SkipHashCheck: s.SkipHashCheck}, func(kv *mvccpb.KeyValue) error {
+	_, err := etcddb.Scan(s.Path, etcddb.Options{SkipHashCheck: s.SkipHashCheck, Unwrap: s.Unwrap}, func(kv *mvccpb.KeyValue) error {
 		if name, found := strings.CutPrefix(string(kv.Key), "/registry/namespaces/"); found {
 			if names[name] = true; kv.Version == 0 {
 				delete(names, name)
@@ -110,7 +111,7 @@ func (s Source) Namespaces(ctx context.Context) ([]string, error) {
 func (s Source) scan(ctx context.Context, namespace string) (map[string][]byte, error) {
 	values, size := map[string][]byte{}, 0
 	tooLarge := fmt.Errorf("namespace %s and the PersistentVolumes take more than %d MiB in the snapshot: restore the snapshot on a spare host with --alone, and copy the objects from there", namespace, maxStoredBytes>>20)
-	_, err := etcddb.Scan(s.Path, etcddb.Options{SkipHashCheck: s.SkipHashCheck}, func(kv *mvccpb.KeyValue) error {
+	_, err := etcddb.Scan(s.Path, etcddb.Options{SkipHashCheck: s.SkipHashCheck, Unwrap: s.Unwrap}, func(kv *mvccpb.KeyValue) error {
 		key := string(kv.Key)
 		if key != s.DocumentKey && !strings.HasPrefix(key, volumePrefix) && !isInNamespace(key, namespace) && !isRecordKey(key, namespace) {
 			return ctx.Err()

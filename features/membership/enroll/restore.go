@@ -42,6 +42,7 @@ type RestoreOptions struct {
 	Config        peer.Config
 	Path          string // of the snapshot
 	SkipHashCheck bool
+	Unwrap        etcddb.Unwrap // decrypts and authenticates it; nil for a plain file that is trusted
 	Revision      Revision
 	Place         Place
 	// RecoveryKey is the text of the cluster's key: with it a host that is no peer becomes
@@ -230,7 +231,7 @@ func (o *RestoreOptions) subject() string {
 
 // read loads and checks the snapshot.
 func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
-	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck})
+	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck, Unwrap: o.Unwrap})
 	if err != nil {
 		return s, info, err
 	}

@@ -40,7 +40,7 @@ func TestStageState_HasEveryBlobOfTheSnapshot(t *testing.T) {
 	must(t, err)
 	size, _ := staged.Has(d)
 	wantEqual(t, "size of the staged blob", size, 5)
-	_, err = etcddb.Verify(filepath.Join(dir, sitebackup.SiteSnapshotPath))
+	_, err = etcddb.Verify(filepath.Join(dir, sitebackup.SiteSnapshotPath), nil)
 	must(t, err)
 }
 
