@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/api/peer"
@@ -20,9 +21,11 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/features/backup/catalog"
 	"github.com/tripod-cluster/tripod/features/backup/configured"
 	"github.com/tripod-cluster/tripod/features/backup/restic"
 	"github.com/tripod-cluster/tripod/features/backup/sitefiles"
+	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/features/restore/restorestate/amend"
@@ -34,6 +37,8 @@ type siteRestore struct {
 	keyFile  string
 	revision *enroll.Revision
 	options  enroll.RestoreOptions
+
+	allowUnauthenticated bool
 	// incomplete is set after a failure that must not stop the restore.
 	incomplete bool
 	setState   sitebackup.SetState
@@ -61,6 +66,11 @@ func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 		return err
 	}
 	defer store.Close()
+	if !r.allowUnauthenticated {
+		if key, err = authenticateBackups(c.Context(), store, o.RecoveryKey, key); err != nil {
+			return err
+		}
+	}
 	dir, err := makeRestoreDir(o.Config.StateDir)
 	if err != nil {
 		return err
@@ -80,6 +90,23 @@ func (r *siteRestore) run(c *cobra.Command, f *flags, set string) (err error) {
 		return err
 	}
 	return r.confirmAndRestore(c, files)
+}
+
+// authenticateBackups returns an identity that accepts only a site password which the cluster has sealed. The destination
+// names the public key, so whoever can write there could seal a password of their own, and add sets that it opens.
+func authenticateBackups(ctx context.Context, store sitebackup.ObjectStore, recoveryKey string, key age.Identity) (age.Identity, error) {
+	if _, _, err := catalog.Open(ctx, store, key); err != nil {
+		return nil, err
+	}
+	authenticating, err := seal.AuthenticatingIdentity(recoveryKey)
+	if err != nil {
+		return nil, err
+	}
+	if _, _, err := catalog.Open(ctx, store, authenticating); err != nil {
+		return nil, fmt.Errorf("the destination %w: %w; whoever could write to it may have chosen what the cluster will run: if you trust it, add --%s",
+			snapshot.ErrUnauthenticated, seal.ErrPublicKeyOnly, allowUnauthenticatedFlag)
+	}
+	return authenticating, nil
 }
 
 func (r *siteRestore) checkHost(f *flags) error {

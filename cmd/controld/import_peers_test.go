@@ -87,6 +87,7 @@ func requireNoError(t fataler, err error) {
 
 // importPeer is a cluster of one real peer without nodes, on the loopback interface.
 type importPeer struct {
+	stateDir   string
 	kubeconfig string
 	admin      *peer.Admin
 	client     dynamic.Interface
@@ -133,7 +134,7 @@ func startImportPeer(t *testing.T) *importPeer {
 	_, err = fmt.Fprintln(input, ports[0], ports[1], ports[2])
 	requireNoError(t, err)
 
-	p := &importPeer{kubeconfig: filepath.Join(dir, "kubeconfig"), admin: peer.NewAdmin(filepath.Join(dir, "run/admin.sock"))}
+	p := &importPeer{stateDir: dir, kubeconfig: filepath.Join(dir, "kubeconfig"), admin: peer.NewAdmin(filepath.Join(dir, "run/admin.sock"))}
 	p.connect(t, keys, ports[0])
 	return p
 }

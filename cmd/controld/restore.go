@@ -87,7 +87,7 @@ func finishSnapshotRestore(c *cobra.Command, snapshot string, o enroll.RestoreOp
 }
 
 func restoreCommand(f *flags) *cobra.Command {
-	var skip, alone, discardSecrets, rollBackSecurity bool
+	var skip, alone, discardSecrets, rollBackSecurity, allowUnauthenticated bool
 	var keyFile, name string
 	var place enroll.Place
 	var rev *enroll.Revision
@@ -98,7 +98,7 @@ func restoreCommand(f *flags) *cobra.Command {
 		Long: "Replace the cluster with a new one that has the snapshot's data and the current\n" +
 			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
 			"other peers set their data aside and rejoin automatically, so run the command on\n" +
-			"one peer only. The snapshot is verified and decrypted before anything is changed.\n" +
+			"one peer only. The snapshot is decrypted and authenticated before any change.\n" +
 			"Keys, revoked access, stricter security settings and finished Jobs are not rolled\n" +
 			"back. The exit code is 2 if the cluster runs, but some of its state could not be\n" +
 			"checked or kept.\n\n" +
@@ -127,6 +127,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			}
 			if isPartial {
 				partial.source.keyFile, partial.source.skipHashCheck, partial.source.discardSecrets = keyFile, skip, discardSecrets
+				partial.source.allowUnauthenticated = allowUnauthenticated
 				return partial.run(c, f, args[0])
 			}
 			cfg, err := f.load()
@@ -149,7 +150,8 @@ func restoreCommand(f *flags) *cobra.Command {
 			defer done()
 			o := enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name,
-				Alone: alone, DiscardUnreadableSecrets: discardSecrets, RollBackSecurity: rollBackSecurity,
+				Unwrap: snapshotKeys(c, cfg, key, allowUnauthenticated).Unwrap,
+				Alone:  alone, DiscardUnreadableSecrets: discardSecrets, RollBackSecurity: rollBackSecurity,
 				Amend: amend.State, ReadLiveState: supportbundle.ReadRaftCopy, CheckSettings: daemon.CheckFeatureGates,
 			}
 			restored, err := confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
@@ -165,6 +167,7 @@ func restoreCommand(f *flags) *cobra.Command {
 	})
 	rev = revisionFlags(c)
 	partial.addFlags(c)
+	addAllowUnauthenticatedFlag(c, &allowUnauthenticated)
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	c.Flags().BoolVar(&discardSecrets, "discard-unreadable-secrets", false, "restore without the Secrets whose encryption key is lost")
 	c.Flags().BoolVar(&rollBackSecurity, "roll-back-security", false, "also undo the hardening, and the removal of access, that happened after the snapshot")

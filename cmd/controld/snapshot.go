@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
+	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
@@ -26,14 +27,15 @@ const fetchFor = 30 * time.Minute
 func snapshotCommand(f *flags) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Save, list, verify and restore snapshots",
-		Long: `A snapshot is a backup of all cluster objects and their history. It uses etcd's
-database format, so etcdutl can read it and etcd can restore it. controld can
-also restore snapshots from etcd 3.4 and later.`,
+		Short: "Save, list, verify, export and restore snapshots",
+		Long: `A snapshot is a backup of all cluster objects and their history. Outside the
+state directory it is encrypted and authenticated, for the peers and the recovery
+key. Inside the encryption it has etcd's database format, which ` + "`export`" + ` writes
+for etcdutl. controld can also restore snapshots from etcd 3.4 and later.`,
 		Example: `  controld snapshot save
   controld snapshot list`,
 	}
-	c.AddCommand(saveCommand(f), listCommand(f), inspectCommand(f), verifyCommand(f), snapshotDiffCommand(f), restoreCommand(f))
+	c.AddCommand(saveCommand(f), listCommand(f), inspectCommand(f), verifyCommand(f), snapshotExportCommand(f), snapshotDiffCommand(f), restoreCommand(f))
 	return c
 }
 
@@ -43,7 +45,8 @@ func saveCommand(f *flags) *cobra.Command {
 		Use:   "save [FILE]",
 		Short: "Take a snapshot now",
 		Long: `Save a snapshot to FILE or to the configured snapshot directory. Manual
-snapshots are never deleted automatically.
+snapshots are never deleted automatically. FILE is encrypted: only this cluster's
+peers and its recovery key can read it.
 
 The command fails if this peer cannot catch up with the cluster. Use
 --allow-stale to save the peer's data anyway.`,
@@ -74,13 +77,15 @@ The command fails if this peer cannot catch up with the cluster. Use
 				return err
 			}
 			path := filepath.Join(cfg.SnapshotDirectory, s.Name)
+			keys := snapshotKeys(c, cfg, "", false)
 			if len(args) == 1 {
-				if err := moveFile(path, args[0]); err != nil {
-					return err
+				if s.Bytes, err = moveEncrypted(path, args[0], keys); err != nil {
+					return fmt.Errorf("%w; the snapshot is in %s", err, path)
 				}
 				path = args[0]
+				warnAboutRecoveryKey(c, path, keys)
 			}
-			sum, err := etcddb.Verify(path)
+			sum, err := etcddb.Verify(path, keys.Unwrap)
 			if err != nil {
 				return err
 			}
@@ -103,21 +108,37 @@ The command fails if this peer cannot catch up with the cluster. Use
 	return c
 }
 
-// moveFile moves a snapshot to a place that may be on another file system. It is on disk
-// there before it goes here.
-func moveFile(from, to string) error {
-	in, err := os.Open(from)
+// moveEncrypted moves a snapshot out of the snapshot directory, and returns its new size. It removes the original only
+// when the copy is on disk and can be read.
+func moveEncrypted(from, to string, keys snapshot.Keys) (int64, error) {
+	content, err := snapshot.Encrypted(from, keys.StateDir)
 	if err != nil {
-		return fmt.Errorf("read the snapshot: %w", err)
+		return 0, err
 	}
-	defer in.Close()
-	if err := atomicfile.Write(to, in, 0o600); err != nil {
-		return fmt.Errorf("%w; the snapshot is in %s", err, from)
+	defer content.Close()
+	if err := atomicfile.Write(to, content, 0o600); err != nil {
+		return 0, err
+	}
+	if _, err := etcddb.Verify(to, keys.Unwrap); err != nil {
+		return 0, err
 	}
 	if err := os.Remove(from); err != nil {
-		return fmt.Errorf("remove the snapshot that was moved: %w", err)
+		return 0, fmt.Errorf("remove the snapshot that was moved: %w", err)
 	}
-	return nil
+	return content.Size, nil
+}
+
+// warnAboutRecoveryKey says what a new host will lack to restore an encrypted snapshot.
+func warnAboutRecoveryKey(c *cobra.Command, path string, keys snapshot.Keys) {
+	const advice = "run `controld recovery-key`, and save another snapshot"
+	switch document, err := keys.SealedDocument(path); {
+	case err != nil:
+		c.PrintErrf("warning: cannot tell which recovery key decrypts the snapshot: %v\n", err)
+	case len(document.Recovery) == 0:
+		c.PrintErrln("warning: the cluster has no recovery key, so nobody can decrypt this snapshot if all peers are lost: " + advice)
+	case !document.RecoveryAuthenticates():
+		c.PrintErrln("warning: the recovery key is from an earlier release, so a new host can decrypt this snapshot, but not authenticate it: " + advice)
+	}
 }
 
 // placed is a snapshot and where it is.
@@ -209,6 +230,7 @@ const whichSnapshot = "SNAPSHOT is a file, or a name that `controld snapshot lis
 
 func inspectCommand(f *flags) *cobra.Command {
 	var skip bool
+	var keyFile string
 	c := cli.Reporting(&cobra.Command{
 		Use:   "inspect SNAPSHOT",
 		Short: "Check a snapshot's integrity and show its metadata",
@@ -224,18 +246,23 @@ func inspectCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			key, err := enroll.ReadRecoveryKey(c.InOrStdin(), keyFile)
+			if err != nil {
+				return err
+			}
 			path, done, err := fetch(c.Context(), cfg, args[0])
 			if err != nil {
 				return err
 			}
 			defer done()
-			_, info, err := etcddb.Read(path, etcddb.Options{SkipHashCheck: skip})
+			_, info, err := etcddb.Read(path, etcddb.Options{SkipHashCheck: skip, Unwrap: snapshotKeys(c, cfg, key, true).Unwrap})
 			if err != nil {
 				return err
 			}
 			return cli.Print(c, info, func(w io.Writer) error { return printInfo(w, info) })
 		},
 	})
+	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed on a host that is not a peer")
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
 }

@@ -22,7 +22,7 @@ import (
 )
 
 func snapshotDiffCommand(f *flags) *cobra.Command {
-	var source namespaceSource
+	source := namespaceSource{allowUnauthenticated: true} // The command changes nothing.
 	c := cli.Reporting(&cobra.Command{
 		Use:   "diff SNAPSHOT",
 		Short: "Show what has changed in a namespace since a snapshot",
@@ -50,7 +50,7 @@ func snapshotDiffCommand(f *flags) *cobra.Command {
 		},
 	})
 	c.Flags().StringVarP(&source.namespace, "namespace", "n", "", "namespace to compare; without it, the changed namespaces are listed")
-	c.Flags().StringVar(&source.keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed if this peer's keys cannot decrypt the Secrets")
+	c.Flags().StringVar(&source.keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed if this peer's keys cannot decrypt the snapshot or its Secrets")
 	c.Flags().BoolVar(&source.discardSecrets, "discard-unreadable-secrets", false, "ignore the snapshot's Secrets whose encryption key is lost")
 	c.Flags().BoolVar(&source.skipHashCheck, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
@@ -60,6 +60,9 @@ func snapshotDiffCommand(f *flags) *cobra.Command {
 type namespaceSource struct {
 	namespace, keyFile            string
 	skipHashCheck, discardSecrets bool
+	allowUnauthenticated          bool
+	// isFromBackupSet marks a plain file that the repository of a backup set has authenticated.
+	isFromBackupSet bool
 }
 
 // load reads the namespace from the snapshot and from the cluster, as the administrator.
@@ -148,6 +151,9 @@ func (s namespaceSource) withSnapshot(c *cobra.Command, f *flags, snapshot strin
 		NewDecrypt: func(document []byte) restore.Decrypt {
 			return snapshotkeys.Decrypter(ctx, cfg, document, key)
 		},
+	}
+	if !s.isFromBackupSet {
+		source.Unwrap = snapshotKeys(c, cfg, text, s.allowUnauthenticated).Unwrap
 	}
 	return use(source)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/features/security/peer/snapshotkeys"
@@ -19,7 +21,7 @@ import (
 
 func verifyCommand(f *flags) *cobra.Command {
 	var keyFile string
-	var skip bool
+	var skip, allowUnauthenticated bool
 	c := cli.Reporting(&cobra.Command{
 		Use:   "verify SNAPSHOT",
 		Short: "Check that a snapshot can restore the cluster",
@@ -32,8 +34,9 @@ func verifyCommand(f *flags) *cobra.Command {
 			whichSnapshot + "\n\n" +
 			"Exit codes:\n" +
 			"  0  the snapshot is fully usable\n" +
-			"  1  the snapshot is damaged, empty or incompatible, or the command failed\n" +
-			"  2  some objects or the sealed document cannot be read with the given keys",
+			"  1  the snapshot is damaged, not authenticated, empty or incompatible, or the\n" +
+			"     command failed\n" +
+			"  2  the given keys cannot read the snapshot, some objects or the sealed document",
 		Example:           "  controld snapshot verify /mnt/backup/cluster.db --recovery-key recovery.key",
 		ValidArgsFunction: f.completeSnapshots,
 		Args:              cobra.ExactArgs(1),
@@ -57,7 +60,12 @@ func verifyCommand(f *flags) *cobra.Command {
 				return err
 			}
 			defer done()
-			r, err := snapshotkeys.Verify(c.Context(), cfg, path, skip, key)
+			keys := snapshotKeys(c, cfg, text, allowUnauthenticated)
+			keys.IgnorePeerKeys = key != nil // The check is about a new host.
+			r, err := snapshotkeys.Verify(c.Context(), cfg, path, etcddb.Options{SkipHashCheck: skip, Unwrap: keys.Unwrap}, key)
+			if errors.Is(err, seal.ErrNoSnapshotKey) {
+				return cli.Exit(cli.ExitDegraded, err)
+			}
 			if err != nil {
 				return err
 			}
@@ -67,7 +75,8 @@ func verifyCommand(f *flags) *cobra.Command {
 			return verifyOutcome(r, key != nil)
 		},
 	})
-	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; checks that the key decrypts the sealed document")
+	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; checks that the key alone decrypts and authenticates the snapshot")
+	addAllowUnauthenticatedFlag(c, &allowUnauthenticated)
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
 }

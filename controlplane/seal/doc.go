@@ -8,5 +8,7 @@
 //     old key.
 //   - A recovery key, which is an ordinary age identity and also works with the age command.
 //
+// Snapshots that leave a peer's state directory are encrypted for the same keys: see SnapshotRecipients.
+//
 // Without a key, only the document's size and the hashes of the CAs are visible.
 package seal

@@ -44,11 +44,11 @@ func TestVerifySnapshot_ClusterKeys(t *testing.T) {
 	check(etcddb.Write(path, snapshot, etcddb.Origin{Cluster: 1}))
 
 	cfg := peer.Config{StateDir: t.TempDir()}
-	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, false, nil); err != nil || r.Encrypted != 3 || r.Unreadable != 3 {
+	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, etcddb.Options{}, nil); err != nil || r.Encrypted != 3 || r.Unreadable != 3 {
 		t.Errorf("host without CAs: got %+v, %v, want 3 unreadable objects", r, err)
 	}
 	check(generation.Bundle.Write(pki.Dir(filepath.Join(cfg.StateDir, "pki"))))
-	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, false, nil); err != nil || !r.Document.Encryption || r.Unreadable != 1 || r.Lost != 1 {
+	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, etcddb.Options{}, nil); err != nil || !r.Document.Encryption || r.Unreadable != 1 || r.Lost != 1 {
 		t.Errorf("on a peer: got %+v, %v, want keys in the document and 1 lost object", r, err)
 	}
 }

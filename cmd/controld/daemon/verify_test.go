@@ -44,20 +44,20 @@ func TestVerifySnapshot_SealedDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := peer.Config{StateDir: t.TempDir()}
-	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, false, nil); err != nil || !r.Document.Found || r.Document.Opened || !strings.Contains(r.Document.Error, "--recovery-key") {
+	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, etcddb.Options{}, nil); err != nil || !r.Document.Found || r.Document.Opened || !strings.Contains(r.Document.Error, "--recovery-key") {
 		t.Errorf("host without CAs: got %+v, %v, want a hint at --recovery-key", r, err)
 	}
 	if err := g.Bundle.Write(pki.Dir(filepath.Join(cfg.StateDir, "pki"))); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, false, nil); err != nil || !r.Document.Opened || !slices.Equal(r.Document.Recovery, []string{public}) || r.Unreadable != 1 || r.Kinds["secrets"] != 1 {
+	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, etcddb.Options{}, nil); err != nil || !r.Document.Opened || !slices.Equal(r.Document.Recovery, []string{public}) || r.Unreadable != 1 || r.Kinds["secrets"] != 1 {
 		t.Errorf("on a peer: got %+v, %v, want a decrypted document and one unreadable Secret", r, err)
 	}
 	key, err := seal.ParseRecoveryKey(secret)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := snapshotkeys.Verify(t.Context(), peer.Config{StateDir: t.TempDir()}, path, false, key); err != nil || !r.Document.Opened || r.Document.Authorities != 1 {
+	if r, err := snapshotkeys.Verify(t.Context(), peer.Config{StateDir: t.TempDir()}, path, etcddb.Options{}, key); err != nil || !r.Document.Opened || r.Document.Authorities != 1 {
 		t.Errorf("with the recovery key: got %+v, %v, want a decrypted document", r, err)
 	}
 	other, _, err := seal.NewRecoveryKey()
@@ -67,7 +67,7 @@ func TestVerifySnapshot_SealedDocument(t *testing.T) {
 	if key, err = seal.ParseRecoveryKey(other); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, false, key); err != nil || r.Document.Opened || !strings.Contains(r.Document.Error, "recovery key") {
+	if r, err := snapshotkeys.Verify(t.Context(), cfg, path, etcddb.Options{}, key); err != nil || r.Document.Opened || !strings.Contains(r.Document.Error, "recovery key") {
 		t.Errorf("with another recovery key: got %+v, %v, want an error about the key", r, err)
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/storespace"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	applicationspeer "github.com/tripod-cluster/tripod/features/applications/peer"
 	"github.com/tripod-cluster/tripod/features/backup/peer/snapshots"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
@@ -54,10 +55,10 @@ import (
 
 func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
 	return snapshots.New(p, snapshot.Config{
-		Dir: p.Config.SnapshotDirectory, Store: p.Store, Peer: p.Identity.ID, Log: p.Log, Registerer: reg,
+		Dir: p.Config.SnapshotDirectory, StateDir: p.Config.StateDir, Store: p.Store, Peer: p.Identity.ID, Log: p.Log, Registerer: reg,
 		UrgentPrefix: supply.RevokedKeysPrefix,
-		Verify: func(ctx context.Context, path string) (snapshot.Report, error) {
-			return snapshotkeys.Verify(ctx, p.Config, path, false, nil)
+		Verify: func(ctx context.Context, path string, o etcddb.Options) (snapshot.Report, error) {
+			return snapshotkeys.Verify(ctx, p.Config, path, o, nil)
 		},
 	})
 }

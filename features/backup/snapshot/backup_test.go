@@ -84,7 +84,7 @@ func TestNames(t *testing.T) {
 
 // Only what the schedule of the same cluster took is ever deleted, the oldest first.
 func TestPrune(t *testing.T) {
-	d := directory{path: t.TempDir(), owners: &Owners{}}
+	d := directory{path: t.TempDir(), stateDir: stateDirOf(t), owners: &Owners{}}
 	kept := []string{FileName(snapshotapi.Manual, at(0), 1, one), FileName(snapshotapi.Auto, at(0), 1, other), FileName(snapshotapi.Auto, at(1), 2, ""), "notes.txt"}
 	touch(t, d.path, kept...)
 	for h := range 6 {
@@ -118,7 +118,7 @@ func sameNames(a, b []string) bool {
 }
 
 func TestOlderOnesMakeRoom(t *testing.T) {
-	d := directory{path: t.TempDir(), owners: &Owners{}}
+	d := directory{path: t.TempDir(), stateDir: stateDirOf(t), owners: &Owners{}}
 	touch(t, d.path, FileName(snapshotapi.Auto, at(0), 1, other))
 	for h := range 4 {
 		touch(t, d.path, FileName(snapshotapi.Auto, at(h), int64(h), one))
@@ -137,7 +137,7 @@ func TestOlderOnesMakeRoom(t *testing.T) {
 }
 
 func TestSaveIsWhole(t *testing.T) {
-	d := directory{path: filepath.Join(t.TempDir(), "snapshots"), peerID: "p1", owners: &Owners{}}
+	d := directory{path: filepath.Join(t.TempDir(), "snapshots"), stateDir: stateDirOf(t), peerID: "p1", owners: &Owners{}}
 	s := sample(t, 3)
 	f, err := d.save(snapshotapi.Manual, s, etcddb.Origin{Taken: at(1), Program: "x", Cluster: 0xa1})
 	if err != nil || f.Revision != 4 || f.Kind != snapshotapi.Manual || f.Bytes == 0 || f.Cluster != one {
@@ -192,11 +192,11 @@ func (p *place) failure() error {
 }
 
 func (p *place) Name() string { return "s3" }
-func (p *place) Put(_ context.Context, path string, _ func()) error {
+func (p *place) Put(_ context.Context, name string, _ io.Reader, _ int64, _ func()) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.err == nil {
-		p.have[filepath.Base(path)] = true
+		p.have[name] = true
 	}
 	return p.err
 }
@@ -234,7 +234,7 @@ func TestSchedule(t *testing.T) {
 		far := &place{have: map[string]bool{}}
 		var ready, leads atomic.Bool
 		s, err := New(Config{
-			Log: slog.New(slog.DiscardHandler), Dir: dir, Settings: fixed(time.Hour, 3, far), Store: sample(t, 1), Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} },
+			Log: slog.New(slog.DiscardHandler), Dir: dir, StateDir: stateDirOf(t), Settings: fixed(time.Hour, 3, far), Store: sample(t, 1), Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} },
 			Ready: ready.Load, Uploads: leads.Load, Registerer: reg,
 		})
 		if err != nil {
@@ -298,7 +298,7 @@ func TestSchedule(t *testing.T) {
 
 func TestNoneOnAScheduleThatIsOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: filepath.Join(t.TempDir(), "x"), Settings: fixed(0, 1), Store: sample(t, 0), Origin: func() etcddb.Origin { return etcddb.Origin{} },
+		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: filepath.Join(t.TempDir(), "x"), StateDir: stateDirOf(t), Settings: fixed(0, 1), Store: sample(t, 0), Origin: func() etcddb.Origin { return etcddb.Origin{} },
 			Ready: func() bool { return true }, Uploads: func() bool { return true }})
 		if err != nil {
 			t.Fatal(err)
@@ -377,12 +377,12 @@ type keeping struct {
 	damage atomic.Bool
 }
 
-func (k *keeping) Put(_ context.Context, path string, _ func()) error {
-	b, err := os.ReadFile(path)
+func (k *keeping) Put(_ context.Context, name string, content io.Reader, _ int64, _ func()) error {
+	b, err := io.ReadAll(content)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.have[filepath.Base(path)] = true
-	return errors.Join(err, os.WriteFile(filepath.Join(k.dir, filepath.Base(path)), b, 0o600))
+	k.have[name] = true
+	return errors.Join(err, os.WriteFile(filepath.Join(k.dir, name), b, 0o600))
 }
 
 func (k *keeping) Get(_ context.Context, name string, w io.Writer) error {

@@ -21,9 +21,9 @@ import (
 type Destination interface {
 	// Name is short and unique: "s3", "ssh".
 	Name() string
-	// Put copies a snapshot there, by its name, and calls moved as bytes go. A copy that is
+	// Put stores a snapshot of size bytes there, and calls moved as bytes go. A copy that is
 	// listed is whole.
-	Put(ctx context.Context, path string, moved func()) error
+	Put(ctx context.Context, name string, content io.Reader, size int64, moved func()) error
 	// Sweep removes copies that broke off and that nobody will finish, see partial.dead.
 	Sweep(ctx context.Context, cluster string, now time.Time) error
 	// List returns the snapshots there, in no order; what is not a snapshot is left out.

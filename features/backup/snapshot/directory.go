@@ -27,6 +27,8 @@ type directory struct {
 	path   string
 	peerID string // identifies this peer in the names of partial files
 	owners *Owners
+	// stateDir has the keys for the snapshots, which are encrypted unless path lies in it.
+	stateDir string
 
 	neverPruneForSpace bool // save never deletes snapshots to free space
 }
@@ -54,14 +56,21 @@ func (d directory) save(kind snapshotapi.Kind, s *store.Store, o etcddb.Origin) 
 	if err := d.ensureSpace(cluster, sn.Size()+sn.Size()/4, freeBytes); err != nil {
 		return snapshotapi.File{}, err
 	}
-	name := FileName(kind, o.Taken, sn.Revision(), cluster)
+	suffix, write := "", etcddb.Write
+	if !isInStateDir(d.path, d.stateDir) {
+		suffix = encryptedSuffix
+		write = func(path string, sn *store.Snapshot, o etcddb.Origin) error {
+			return writeEncrypted(path, sn, o, d.stateDir)
+		}
+	}
+	name := FileName(kind, o.Taken, sn.Revision(), cluster) + suffix
 	// Each manual snapshot needs a file of its own, because the operator may move it.
 	for kind == snapshotapi.Manual && d.contains(name) {
 		o.Taken = o.Taken.Add(time.Second)
-		name = FileName(kind, o.Taken, sn.Revision(), cluster)
+		name = FileName(kind, o.Taken, sn.Revision(), cluster) + suffix
 	}
 	tmp, path := filepath.Join(d.path, ownPrefix+name), filepath.Join(d.path, name)
-	if err := etcddb.Write(tmp, sn, o); err != nil {
+	if err := write(tmp, sn, o); err != nil {
 		return snapshotapi.File{}, err
 	}
 	if err := atomicfile.Rename(tmp, path); err != nil {

@@ -46,7 +46,7 @@ func TestSave_OmitsUnencryptedHistoryAfterHardening(t *testing.T) {
 			put(rewritten, "k8s:enc:new")
 			check(s.Apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(deleted)}}).Err)
 
-			d := directory{path: t.TempDir()}
+			d := directory{path: t.TempDir(), stateDir: stateDirOf(t)}
 			file, err := d.save(snapshotapi.Manual, s, etcddb.Origin{Taken: time.Now()})
 			check(err)
 			path := filepath.Join(d.path, file.Name)
@@ -55,7 +55,7 @@ func TestSave_OmitsUnencryptedHistoryAfterHardening(t *testing.T) {
 			if got := bytes.Contains(content, []byte(c.oldValue)); got != c.wantHistory {
 				t.Errorf("the file has the old value: got %t, want %t", got, c.wantHistory)
 			}
-			if report, err := Verify(t.Context(), path, false, Checks{}); err != nil || report.Encrypted != 1 {
+			if report, err := Verify(t.Context(), path, etcddb.Options{}, Checks{}); err != nil || report.Encrypted != 1 {
 				t.Errorf("verify: got %+v, %v, want one encrypted object", report, err)
 			}
 			if _, info, err := etcddb.Read(path, etcddb.Options{}); err != nil || info.Revision != s.Revision() {

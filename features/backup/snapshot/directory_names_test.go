@@ -8,7 +8,7 @@ import (
 )
 
 func TestSave_ManualSnapshotsOfOneSecondHaveSeparateFiles(t *testing.T) {
-	dir, state := directory{path: t.TempDir(), owners: &Owners{}}, sample(t, 1)
+	dir, state := directory{path: t.TempDir(), stateDir: stateDirOf(t), owners: &Owners{}}, sample(t, 1)
 	for range 3 {
 		if _, err := dir.save(snapshotapi.Manual, state, etcddb.Origin{Taken: at(1)}); err != nil {
 			t.Fatal(err)

@@ -13,6 +13,9 @@
 // snapshots and decide nothing. The newest one at each place is read back every week,
 // as a restore would (Verify).
 //
+// A snapshot in the state directory is a plain etcd file. Anywhere else it is encrypted and
+// authenticated (encryption.go), and whoever reads one that is not must say so (Keys).
+//
 // A file is written under another name, flushed, and renamed; it carries the SHA-256
 // of its bytes (see etcddb). One that is there is whole. Snapshots never fill the disk
 // that the store lives on: older ones make room, or the new one is not taken, which

@@ -19,7 +19,7 @@ const (
 	tmpPrefix  = ".unfinished-"
 )
 
-var namePattern = regexp.MustCompile(`^(auto|manual)-(\d{8}T\d{6}Z)-r(\d{1,18})(?:-c([0-9a-f]{16}))?\.db$`)
+var namePattern = regexp.MustCompile(`^(auto|manual)-(\d{8}T\d{6}Z)-r(\d{1,18})(?:-c([0-9a-f]{16}))?\.db(?:\.age)?$`)
 
 // ClusterName writes a cluster's ID as names and the operator's commands do; empty for 0,
 // which is none.
@@ -38,7 +38,7 @@ func FileName(kind snapshotapi.Kind, taken time.Time, revision int64, cluster st
 	return fmt.Sprintf("%s-%s-r%d%s.db", kind, taken.UTC().Format(timeFormat), revision, cluster)
 }
 
-// ParseName reads what FileName gave; false for any other name.
+// ParseName reads what FileName gave, also with the suffix of an encrypted snapshot; false for any other name.
 func ParseName(name string) (snapshotapi.File, bool) {
 	m := namePattern.FindStringSubmatch(name)
 	if m == nil {

@@ -31,7 +31,7 @@ func writeLegacySnapshot(t *testing.T, dir string, s *store.Store, kind snapshot
 // runScheduleOnce takes one scheduled snapshot for a cluster and uploads it.
 func runScheduleOnce(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, places ...Destination) {
 	t.Helper()
-	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: ClusterName(cluster), Settings: fixed(time.Hour, keep, places...), Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
+	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, StateDir: stateDirOf(t), Peer: ClusterName(cluster), Settings: fixed(time.Hour, keep, places...), Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
 		Ready: func() bool { return true }, Uploads: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func runScheduleOnce(t *testing.T, dir string, cluster uint64, keep int, s *stor
 func TestStatus_NoForeignSnapshotsWhileClusterIDUnknown(t *testing.T) {
 	dir, cluster := t.TempDir(), uint64(0xa1)
 	s := sample(t, 3)
-	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Settings: fixed(time.Hour, 3), Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
+	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, StateDir: stateDirOf(t), Peer: "p", Settings: fixed(time.Hour, 3), Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
 		Ready: func() bool { return true }, Uploads: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)
@@ -78,14 +78,14 @@ func TestPrune_KeepsOtherClustersSnapshots(t *testing.T) {
 	s := sample(t, 3)
 	put := func(name string) {
 		for _, d := range []Destination{s3, ssh} {
-			if err := d.Put(t.Context(), filepath.Join(dir, name), still); err != nil {
+			if err := putFile(t.Context(), d, filepath.Join(dir, name), still); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	var theirs []string // snapshots that the second cluster must not prune
 	for h := range 3 {
-		f, err := directory{path: dir, owners: &Owners{}}.save(snapshotapi.Auto, s, etcddb.Origin{Taken: at(h), Cluster: first})
+		f, err := directory{path: dir, stateDir: stateDirOf(t), owners: &Owners{}}.save(snapshotapi.Auto, s, etcddb.Origin{Taken: at(h), Cluster: first})
 		if err != nil {
 			t.Fatal(err)
 		}

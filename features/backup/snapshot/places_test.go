@@ -27,12 +27,21 @@ import (
 
 func still() {}
 
+// putFile copies a file to a destination as it is.
+func putFile(ctx context.Context, d Destination, path string, moved func()) error {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	return d.Put(ctx, filepath.Base(path), bytes.NewReader(content), int64(len(content)), moved)
+}
+
 // exercise holds a destination to what Destination says.
 func exercise(t *testing.T, d Destination) {
 	t.Helper()
 	ctx := context.Background()
 	dir := t.TempDir()
-	local := directory{path: dir, owners: &Owners{}}
+	local := directory{path: dir, stateDir: stateDirOf(t), owners: &Owners{}}
 	s := sample(t, 20000)
 	var paths []string
 	for h := range 3 {
@@ -41,11 +50,11 @@ func exercise(t *testing.T, d Destination) {
 			t.Fatal(err)
 		}
 		paths = append(paths, filepath.Join(dir, f.Name))
-		if err := d.Put(ctx, filepath.Join(dir, f.Name), still); err != nil {
+		if err := putFile(ctx, d, filepath.Join(dir, f.Name), still); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := d.Put(ctx, paths[2], still); err != nil {
+	if err := putFile(ctx, d, paths[2], still); err != nil {
 		t.Errorf("once more: %v", err)
 	}
 	if _, err := pruneAt(ctx, d, &Owners{}, one, 2, ""); err != nil {
@@ -72,8 +81,8 @@ func exercise(t *testing.T, d Destination) {
 	if err := d.Get(ctx, FileName(snapshotapi.Auto, at(9), 9, one), &got); err == nil {
 		t.Error("one that is not there was read")
 	}
-	if err := d.Put(ctx, filepath.Join(dir, "none"), still); err == nil {
-		t.Error("a file that is not there was stored")
+	if err := d.Put(ctx, name, bytes.NewReader(want[1:]), int64(len(want)), still); err == nil {
+		t.Error("a snapshot that was cut off was stored")
 	}
 }
 

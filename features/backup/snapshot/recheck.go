@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 )
 
 const (
@@ -75,6 +77,10 @@ func (s *Schedule) verifyNewestIfDue(ctx context.Context, p *placed, list func(c
 		if len(own) == 0 {
 			return "", err
 		}
+		// Anyone could have put a plain file beside the encrypted ones, so it must not pass the check for them.
+		if encrypted := slices.DeleteFunc(slices.Clone(own), isPlain); len(encrypted) > 0 && (p != s.local || !isInStateDir(s.cfg.Dir, s.cfg.StateDir)) {
+			own = encrypted
+		}
 		return slices.MinFunc(own, latestFirst).Name, err
 	}
 	began := time.Now()
@@ -124,10 +130,15 @@ func (s *Schedule) fetchAndVerify(ctx context.Context, c snapshotapi.Check, get 
 		Report
 		error
 	}
+	// A snapshot from before an upgrade or a CA's retirement is no failure. The next one takes its place.
+	keys := Keys{StateDir: s.cfg.StateDir, Accept: func(reason error) bool {
+		return !hasEncryptedName(c.Name) || errors.Is(reason, seal.ErrRetiredCA)
+	}}
+	unwrap := func(file *os.File, size int64) (io.ReaderAt, int64, error) { return keys.unwrapAs(c.Name, file, size) }
 	found := make(chan result, 1)
 	go func() {
 		defer done()
-		r, err := s.cfg.Verify(ctx, path)
+		r, err := s.cfg.Verify(ctx, path, etcddb.Options{Unwrap: unwrap})
 		found <- result{r, err}
 	}()
 	select {

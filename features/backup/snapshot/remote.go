@@ -3,8 +3,6 @@ package snapshot
 import (
 	"context"
 	"io"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
@@ -34,19 +32,10 @@ func (r remote) open() destination.Flat {
 
 func (r remote) Name() string { return r.name }
 
-func (r remote) Put(ctx context.Context, path string, moved func()) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return err
-	}
+func (r remote) Put(ctx context.Context, name string, content io.Reader, size int64, moved func()) error {
 	objects := r.open().WithAction("store a snapshot").WithProgress(moved)
 	defer objects.Close()
-	return objects.Put(ctx, filepath.Base(path), file, info.Size())
+	return objects.Put(ctx, name, content, size)
 }
 
 func (r remote) Sweep(ctx context.Context, cluster string, now time.Time) error {

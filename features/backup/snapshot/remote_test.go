@@ -68,7 +68,7 @@ func TestS3_KeyIsThePrefixAndTheName(t *testing.T) {
 		d, c := NewS3(cfg), s3Client(t, cfg)
 		_, err := c.Client.PutObject(t.Context(), cfg.Bucket, prefix+"below/"+name, strings.NewReader("x"), 1, minio.PutObjectOptions{})
 		noError(t, err)
-		noError(t, d.Put(t.Context(), write(t, name, content), still))
+		noError(t, putFile(t.Context(), d, write(t, name, content), still))
 		if _, err := c.StatObject(t.Context(), cfg.Bucket, prefix+name, minio.StatObjectOptions{}); err != nil {
 			t.Errorf("got %v, want the object %q", err, prefix+name)
 		}
@@ -81,7 +81,7 @@ func TestSSH_UsesOnlyTheConfiguredDirectory(t *testing.T) {
 	d, below, path := NewSSH(cfg), filepath.Join(cfg.Directory, "below"), write(t, name, content)
 	noError(t, os.Mkdir(below, 0o700))
 	touch(t, below, name, tmpPrefix+name+".x")
-	noError(t, d.Put(t.Context(), path, still))
+	noError(t, putFile(t.Context(), d, path, still))
 	noError(t, d.Sweep(t.Context(), one, time.Now()))
 	wantOnly(t, d, name, content)
 	if got, nested := inDirectory(t, cfg.Directory), inDirectory(t, below); !sameNames(got, []string{name, "below"}) || len(nested) != 2 {
@@ -90,7 +90,7 @@ func TestSSH_UsesOnlyTheConfiguredDirectory(t *testing.T) {
 
 	cfg.Directory = filepath.Join(cfg.Directory, "missing")
 	_, listErr := NewSSH(cfg).List(t.Context())
-	for _, err := range []error{listErr, NewSSH(cfg).Put(t.Context(), path, still)} {
+	for _, err := range []error{listErr, putFile(t.Context(), NewSSH(cfg), path, still)} {
 		if err == nil || !strings.Contains(err.Error(), cfg.Directory+": the directory does not exist") {
 			t.Errorf("got %v, want an error about the missing directory", err)
 		}

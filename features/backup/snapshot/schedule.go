@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -32,6 +33,8 @@ const (
 // Clock, Log and Registerer are required.
 type Config struct {
 	Dir string
+	// StateDir is the peer's state directory, which has its keys.
+	StateDir string
 	// Settings returns the current settings, and a channel that is closed at their next change.
 	Settings func() (Settings, <-chan struct{})
 	Store    *store.Store
@@ -48,7 +51,7 @@ type Config struct {
 	Uploads func() bool
 	// Verify reads the snapshot in a file as a restore would, see Verify of the package; nil
 	// where none is read back by itself.
-	Verify func(ctx context.Context, path string) (Report, error)
+	Verify func(ctx context.Context, path string, o etcddb.Options) (Report, error)
 	// Clock is the host's time, which dates snapshots and may be wrong and jump; nil for
 	// time.Now. Intervals are measured by the clock of the process.
 	Clock      func() time.Time
@@ -91,7 +94,7 @@ func New(c Config) (*Schedule, error) {
 		c.Clock = time.Now
 	}
 	label := []string{"place"}
-	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: &Owners{}}, began: time.Now(), local: &placed{PlaceStatus: snapshotapi.PlaceStatus{Place: Local}}, metrics: metrics{
+	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, stateDir: c.StateDir, owners: &Owners{}}, began: time.Now(), local: &placed{PlaceStatus: snapshotapi.PlaceStatus{Place: Local}}, metrics: metrics{
 		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
 		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
 		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
@@ -208,6 +211,7 @@ func (s *Schedule) once() {
 func (s *Schedule) Save(kind snapshotapi.Kind) (snapshotapi.File, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
+	s.keepKeys()
 	began := time.Now()
 	o := s.cfg.Origin()
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
@@ -229,6 +233,7 @@ func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (snapshotapi.F
 	}
 	s.saving.Lock()
 	defer s.saving.Unlock()
+	s.keepKeys()
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
 	dir := s.dir
 	dir.neverPruneForSpace = true
@@ -237,6 +242,13 @@ func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (snapshotapi.F
 		s.cfg.Log.Warn("snapshot taken without a quorum; it may lack recent writes", "name", f.Name, "bytes", f.Bytes)
 	}
 	return f, err
+}
+
+// keepKeys requires s.saving. A failure must not prevent the snapshot, and the next one tries again.
+func (s *Schedule) keepKeys() {
+	if err := seal.KeepSnapshotKeys(pkiDir(s.cfg.StateDir)); err != nil {
+		s.cfg.Log.Warn("cannot keep the snapshot keys; once the CAs are retired, today's snapshots need the recovery key", "error", err)
+	}
 }
 
 // failed remembers why the last attempt at a place failed.

@@ -19,7 +19,7 @@ func TestSchedule_TakesNoSnapshotOfAnEmptyStore(t *testing.T) {
 		for want, state := range []*store.Store{store.New(store.Options{}), sample(t, 1)} {
 			always := func() bool { return true }
 			s, err := New(Config{
-				Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Settings: fixed(time.Hour, 2), Store: state,
+				Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), StateDir: stateDirOf(t), Settings: fixed(time.Hour, 2), Store: state,
 				Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 1} }, Ready: always, Uploads: always,
 			})
 			if err != nil {
@@ -39,7 +39,7 @@ func TestSchedule_UrgentChangeGetsOneEarlySnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state, always := sample(t, 1), func() bool { return true }
 		s, err := New(Config{
-			Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Settings: fixed(time.Hour, 10), Store: state, UrgentPrefix: "/revoked/",
+			Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), StateDir: stateDirOf(t), Settings: fixed(time.Hour, 10), Store: state, UrgentPrefix: "/revoked/",
 			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 1} }, Ready: always, Uploads: always,
 		})
 		if err != nil {

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"sync"
 	"testing"
@@ -33,7 +34,7 @@ func startLiveSchedule(t *testing.T, settings Settings) *liveSchedule {
 	l := &liveSchedule{settings: settings, changed: make(chan struct{})}
 	var err error
 	l.Schedule, err = New(Config{
-		Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Settings: l.get, Store: sample(t, 1),
+		Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), StateDir: stateDirOf(t), Settings: l.get, Store: sample(t, 1),
 		Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true },
 	})
 	if err != nil {
@@ -68,12 +69,12 @@ type slowPlace struct{ *place }
 
 func newSlowPlace() slowPlace { return slowPlace{&place{have: map[string]bool{}}} }
 
-func (p slowPlace) Put(ctx context.Context, path string, moved func()) error {
+func (p slowPlace) Put(ctx context.Context, name string, content io.Reader, size int64, moved func()) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(time.Minute):
-		return p.place.Put(ctx, path, moved)
+		return p.place.Put(ctx, name, content, size, moved)
 	}
 }
 

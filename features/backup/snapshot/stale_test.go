@@ -12,7 +12,7 @@ import (
 
 func TestSaveStale_WritesTheGivenStateUnlessItIsEmpty(t *testing.T) {
 	dir, empty, held := t.TempDir(), store.New(store.Options{}), sampleKubernetesStore(t)
-	s, err := New(Config{Settings: fixed(0, 0), Dir: dir, Store: empty, Log: slog.New(slog.DiscardHandler)})
+	s, err := New(Config{Settings: fixed(0, 0), Dir: dir, StateDir: stateDirOf(t), Store: empty, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestSaveStale_WritesTheGivenStateUnlessItIsEmpty(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Verify(t.Context(), filepath.Join(dir, f.Name), false, Checks{}); err != nil || r.Revision != held.Revision() {
+	if r, err := Verify(t.Context(), filepath.Join(dir, f.Name), etcddb.Options{}, Checks{}); err != nil || r.Revision != held.Revision() {
 		t.Errorf("got revision %d, %v, want %d", r.Revision, err, held.Revision())
 	}
 }

@@ -33,7 +33,7 @@ func (s *clockSkew) set(d time.Duration) { s.Store(int64(d)) }
 func withSkewedSchedule(t *testing.T, dir string, state *store.Store, skew *clockSkew, f func(s *Schedule)) {
 	t.Helper()
 	s, err := New(Config{
-		Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Settings: fixed(time.Hour, 2), Store: state,
+		Log: slog.New(slog.DiscardHandler), Dir: dir, StateDir: stateDirOf(t), Peer: "p", Settings: fixed(time.Hour, 2), Store: state,
 		Origin: func() etcddb.Origin { // A real cluster writes continuously.
 			write := &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("lease"), Value: []byte("renewed")}}
 			if res := state.Apply(write); res.Err != nil {

@@ -33,7 +33,10 @@ func (s *Schedule) enqueueUpload(f snapshotapi.File) {
 
 // enqueueNewest queues the newest scheduled snapshot for a new destination, so that a wrong setting shows at once.
 func (s *Schedule) enqueueNewest(p *placed) {
-	all, _ := s.dir.list() // The status reports the error.
+	all, _ := s.dir.list()                        // The status reports the error.
+	if !isInStateDir(s.cfg.Dir, s.cfg.StateDir) { // The plain snapshots of an earlier release are not authenticated.
+		all = slices.DeleteFunc(all, isPlain)
+	}
 	if own := s.scheduled(all); len(own) > 0 && s.cfg.Uploads() {
 		p.enqueue(slices.MinFunc(own, latestFirst))
 	}
@@ -105,7 +108,13 @@ func (s *Schedule) upload(ctx context.Context, p *placed, f snapshotapi.File) er
 		s.cfg.Log.Warn("cannot remove interrupted uploads", "place", p.Place, "error", err)
 	}
 	err := s.withWatchdog(ctx, func(ctx context.Context, progress func()) error {
-		return d.Put(ctx, filepath.Join(s.cfg.Dir, f.Name), progress)
+		content, err := Encrypted(filepath.Join(s.cfg.Dir, f.Name), s.cfg.StateDir)
+		if err != nil {
+			return err
+		}
+		defer content.Close()
+		f.Name, f.Bytes = encryptedName(f.Name), content.Size
+		return d.Put(ctx, f.Name, content, content.Size, progress)
 	})
 	if errors.Is(err, errNotLeader) {
 		return err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -23,7 +24,7 @@ import (
 // scheduleWithSnapshot returns a Schedule that uploads to d, and a snapshot that it has saved.
 func scheduleWithSnapshot(t *testing.T, d Destination, keys int) (*Schedule, snapshotapi.File) {
 	t.Helper()
-	s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Settings: fixed(time.Hour, 3, d), Store: sample(t, keys),
+	s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), StateDir: stateDirOf(t), Settings: fixed(time.Hour, 3, d), Store: sample(t, keys),
 		Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +81,7 @@ func TestUpload_RemovesPartialSFTPFiles(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got, want := inDirectory(t, cfg.Directory), []string{f.Name, theirs}; !sameNames(got, want) {
+			if got, want := inDirectory(t, cfg.Directory), []string{encryptedName(f.Name), theirs}; !sameNames(got, want) {
 				t.Errorf("in the directory: %v, want %v", got, want)
 			}
 			if p := s.Status()[1]; p.Problem() != nil {
@@ -138,7 +139,7 @@ func TestS3_MultipartRoundTrip(t *testing.T) {
 	}
 	path := write(t, FileName(snapshotapi.Auto, at(1), 1, one), want)
 	var progressCalls atomic.Int64
-	if err := d.Put(t.Context(), path, func() { progressCalls.Add(1) }); err != nil {
+	if err := putFile(t.Context(), d, path, func() { progressCalls.Add(1) }); err != nil {
 		t.Fatal(err)
 	}
 	var got bytes.Buffer
@@ -154,7 +155,7 @@ type failingDestination struct {
 	hang     bool
 }
 
-func (h *failingDestination) Put(ctx context.Context, _ string, _ func()) error {
+func (h *failingDestination) Put(ctx context.Context, _ string, _ io.Reader, _ int64, _ func()) error {
 	h.putTimes = append(h.putTimes, time.Now())
 	if !h.hang {
 		return errors.New("unreachable")

@@ -67,19 +67,19 @@ const maxKeysPerPass = 4 << 20
 
 // Verify reads a whole snapshot file, checks it as a restore does, and reports its content. It keeps no values in
 // memory and changes nothing.
-func Verify(ctx context.Context, path string, skipHash bool, c Checks) (Report, error) {
-	r, err := verify(ctx, path, skipHash, c, maxKeysPerPass)
+func Verify(ctx context.Context, path string, o etcddb.Options, c Checks) (Report, error) {
+	r, err := verify(ctx, path, o, c, maxKeysPerPass)
 	if err == nil && r.Keys == 0 {
 		return Report{}, fmt.Errorf("%s: %w", path, etcddb.ErrEmpty)
 	}
 	return r, err
 }
 
-func verify(ctx context.Context, path string, skipHash bool, c Checks, maxKeysPerPass int) (Report, error) {
+func verify(ctx context.Context, path string, o etcddb.Options, c Checks, maxKeysPerPass int) (Report, error) {
 	var document, version []byte
 	var r Report
 	var last int64
-	info, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: skipHash}, func(kv *mvccpb.KeyValue) error {
+	info, err := etcddb.Scan(path, o, func(kv *mvccpb.KeyValue) error {
 		if kv.ModRevision < last || kv.Version > 0 && (kv.CreateRevision < 1 || kv.CreateRevision > kv.ModRevision) {
 			return fmt.Errorf("version %d of key %q, created at revision %d, is out of place at revision %d", kv.Version, kv.Key, kv.CreateRevision, kv.ModRevision)
 		}
@@ -107,7 +107,7 @@ func verify(ctx context.Context, path string, skipHash bool, c Checks, maxKeysPe
 	for shards := uint64(1); ; shards *= 2 {
 		t := objectCounter{ctx: ctx, decrypters: keys, compactedRevision: info.CompactRevision, maxKeysPerPass: maxKeysPerPass, seed: maphash.MakeSeed(), shards: shards, report: r}
 		t.report.Kinds = map[string]int64{}
-		err := t.count(path)
+		err := t.count(path, o.Unwrap)
 		if errors.Is(err, errTooManyKeys) {
 			continue
 		}
@@ -141,11 +141,11 @@ type keyState struct {
 	encrypted, unreadable, lost bool
 }
 
-func (t *objectCounter) count(path string) error {
+func (t *objectCounter) count(path string, unwrap etcddb.Unwrap) error {
 	t.kindIndexes = map[string]uint16{}
 	for t.shard = 0; t.shard < t.shards; t.shard++ {
 		t.liveKeysByHash = map[uint64]keyState{}
-		if _, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: true}, t.addKeyRevision); err != nil {
+		if _, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: true, Unwrap: unwrap}, t.addKeyRevision); err != nil {
 			if len(t.liveKeysByHash) > t.maxKeysPerPass {
 				return errTooManyKeys
 			}

@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -69,7 +70,7 @@ func decryptWithKey(key string) Decrypt {
 // The report is the same for any limit on the keys per pass.
 func TestVerify_Report(t *testing.T) {
 	s := sampleKubernetesStore(t)
-	f, err := directory{path: t.TempDir(), owners: &Owners{}}.save(snapshotapi.Auto, s, etcddb.Origin{Cluster: 0xa1, Taken: at(1)})
+	f, err := directory{path: t.TempDir(), stateDir: stateDirOf(t), owners: &Owners{}}.save(snapshotapi.Auto, s, etcddb.Origin{Cluster: 0xa1, Taken: at(1)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +92,7 @@ func TestVerify_Report(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, keysPerPass := range []int{1 << 20, 3, 1} {
-		r, err := verify(t.Context(), path, false, checks, keysPerPass)
+		r, err := verify(t.Context(), path, etcddb.Options{}, checks, keysPerPass)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -103,7 +104,7 @@ func TestVerify_Report(t *testing.T) {
 			t.Errorf("%d keys per pass: got %+v, want %+v", keysPerPass, r, want)
 		}
 	}
-	if r, err := Verify(t.Context(), path, false, Checks{}); err != nil || r.Unreadable != 3 || r.Document.Found {
+	if r, err := Verify(t.Context(), path, etcddb.Options{}, Checks{}); err != nil || r.Unreadable != 3 || r.Document.Found {
 		t.Errorf("without keys: got %+v, %v; want 3 unreadable objects and no document", r, err)
 	}
 	b, err := os.ReadFile(path)
@@ -114,7 +115,7 @@ func TestVerify_Report(t *testing.T) {
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Verify(t.Context(), path, false, checks); !errors.Is(err, store.ErrDamagedSnapshot) {
+	if _, err := Verify(t.Context(), path, etcddb.Options{}, checks); !errors.Is(err, store.ErrDamagedSnapshot) {
 		t.Errorf("damaged snapshot: got %v, want ErrDamagedSnapshot", err)
 	}
 }
@@ -122,12 +123,17 @@ func TestVerify_Report(t *testing.T) {
 // The schedule verifies the newest snapshot at every location weekly and reports the result.
 func TestSchedule_WeeklyVerification(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
+		dir, state := t.TempDir(), sampleKubernetesStore(t)
+		authorities, err := pkiDir(stateDirOf(t)).Generations()
+		noError(t, err)
+		sealed, err := seal.Seal(seal.Contents{Authorities: authorities})
+		noError(t, err)
+		noError(t, state.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: sealed}}).Err)
 		remote := &keeping{place: place{have: map[string]bool{}}, dir: t.TempDir()}
-		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Settings: fixed(6*time.Hour, 2, remote), Store: sampleKubernetesStore(t),
+		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, StateDir: stateDirOf(t), Peer: "p", Settings: fixed(6*time.Hour, 2, remote), Store: state,
 			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true },
-			Verify: func(ctx context.Context, path string) (Report, error) {
-				return Verify(ctx, path, false, Checks{Document: sealedDocumentKey, Decrypt: func(context.Context, string, []byte) error { return nil }})
+			Verify: func(ctx context.Context, path string, o etcddb.Options) (Report, error) {
+				return Verify(ctx, path, o, Checks{Document: sealedDocumentKey, Decrypt: func(context.Context, string, []byte) error { return nil }})
 			}})
 		if err != nil {
 			t.Fatal(err)
@@ -172,11 +178,11 @@ func TestDownload_MatchesUpload(t *testing.T) {
 		if err := s.upload(t.Context(), s.placeOf(d), f); err != nil {
 			t.Fatal(err)
 		}
-		path, done, err := s.download(t.Context(), d, f.Name)
+		path, done, err := s.download(t.Context(), d, encryptedName(f.Name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := Verify(t.Context(), path, false, Checks{}); err != nil || r.Keys != 5000 || !r.Verified {
+		if r, err := Verify(t.Context(), path, etcddb.Options{Unwrap: Keys{StateDir: s.cfg.StateDir}.Unwrap}, Checks{}); err != nil || r.Keys != 5000 || !r.Verified {
 			t.Errorf("%s: got %+v, %v; want 5000 verified keys", d.Name(), r, err)
 		}
 		done()
@@ -196,7 +202,7 @@ func TestVerify_SnapshotWithoutKeys(t *testing.T) {
 	if err := etcddb.Write(path, sn, etcddb.Origin{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Verify(t.Context(), path, false, Checks{}); !errors.Is(err, etcddb.ErrEmpty) {
+	if _, err := Verify(t.Context(), path, etcddb.Options{}, Checks{}); !errors.Is(err, etcddb.ErrEmpty) {
 		t.Errorf("got %v, want %v", err, etcddb.ErrEmpty)
 	}
 }

@@ -64,10 +64,11 @@ func TestEncryption_RotateAndRestore(t *testing.T) {
 	for _, h := range peers {
 		h.Run(t, readSecret, encoded)
 		h.Run(t, "controld snapshot save; controld snapshot save /root/after.db; controld snapshot verify /root/after.db")
+		h.Run(t, "controld snapshot export /root/after.db /root/exported.db")
 		const search = "grep -rlas -D skip -P '%s' /var/lib/controld /var/log /var/tmp /etc /run/controld /root /tmp 2>&1 || true"
 		// The ConfigMap proves that the search finds what is not encrypted.
 		for _, pattern := range []string{control, `\x02v1\x12\x09ConfigMap`} {
-			h.Run(t, fmt.Sprintf(search, pattern), "/var/lib/controld/raft/", "/var/lib/controld/snapshots/", "/root/after.db")
+			h.Run(t, fmt.Sprintf(search, pattern), "/var/lib/controld/raft/", "/var/lib/controld/snapshots/", "/root/exported.db")
 		}
 		if files := h.Run(t, fmt.Sprintf(search, secret+`|\Q`+encoded+`\E|\x02v1\x12\x06Secret`)); files != "" {
 			t.Errorf("%s: got unencrypted Secrets in these files, want none:\n%s", h, files)
@@ -80,6 +81,7 @@ func TestEncryption_RotateAndRestore(t *testing.T) {
 		h.Await(t, readSecret, encoded)
 	}
 
+	t.Run("a writer of the bucket", func(t *testing.T) { testWriterOfTheBucket(t, first, control) })
 	t.Run("harden beside networks expand", func(t *testing.T) { testConcurrentRollouts(t, peers) })
 
 	t.Log("run a drill and a restore on a bare host")

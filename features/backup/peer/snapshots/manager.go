@@ -5,9 +5,13 @@ import (
 	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/snapshotapi"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -104,6 +108,22 @@ func (m *Manager) Save(ctx context.Context, allowStale bool) (peer.SavedSnapshot
 // Run takes scheduled snapshots until ctx is cancelled.
 func (m *Manager) Run(ctx context.Context) error { return m.schedule.Run(ctx) }
 
+// warnings reports copies that the loss of the peers would make useless.
+func (m *Manager) warnings() []health.Warning {
+	if settings, _ := m.settings(); len(settings.Destinations) == 0 {
+		return nil
+	}
+	found, err := m.Store.Range(&pb.RangeRequest{Key: []byte(seal.Key)})
+	if err != nil || len(found.Kvs) == 0 {
+		return nil
+	}
+	document, err := seal.OpenAsPeer(m.PKI, found.Kvs[0].Value)
+	if err != nil || len(document.Recovery) > 0 { // The status of the CAs reports the error.
+		return nil
+	}
+	return []health.Warning{health.New(health.SnapshotsFailing, "", "snapshots: nobody can decrypt the copies on other machines if all peers are lost: run `controld recovery-key`")}
+}
+
 // Feature takes snapshots on schedule and on request.
 func (m *Manager) Feature() feature.Feature {
 	return feature.Feature{
@@ -111,6 +131,7 @@ func (m *Manager) Feature() feature.Feature {
 		Routes: []hostapi.Handler{hostapi.Handle(peer.SaveSnapshotRoute, func(ctx context.Context, q peer.SnapshotQuery) (peer.SavedSnapshot, error) {
 			return m.Save(ctx, q.AllowStale)
 		})},
-		Status: func(s *peer.Status) { s.Snapshots = m.Status() },
+		Warnings: m.warnings,
+		Status:   func(s *peer.Status) { s.Snapshots = m.Status() },
 	}
 }

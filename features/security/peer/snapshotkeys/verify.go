@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/clusterversion"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/etcdapi/etcddb"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -20,7 +21,7 @@ import (
 
 // Verify reads a whole snapshot file and reports its contents. It decrypts with the recovery key, or with this
 // host's keys if recovery is nil.
-func Verify(ctx context.Context, cfg peer.Config, path string, skipHash bool, recovery age.Identity) (snapshot.Report, error) {
+func Verify(ctx context.Context, cfg peer.Config, path string, o etcddb.Options, recovery age.Identity) (snapshot.Report, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stops the KMS plugin clients
 	// Like a restore, use the cluster's keys in the snapshot, or this peer's if the sealed document does not open.
@@ -54,7 +55,7 @@ func Verify(ctx context.Context, cfg peer.Config, path string, skipHash bool, re
 		return configured(ctx, key, value)
 	}
 	checks.VersionKey, checks.CheckVersion = clusterversion.Key, clusterversion.CheckValue
-	return snapshot.Verify(ctx, path, skipHash, checks)
+	return snapshot.Verify(ctx, path, o, checks)
 }
 
 func newValueDecrypter(ctx context.Context, config []byte) (snapshot.Decrypt, error) {
