@@ -11,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
+
+	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 )
 
 // A Chart is written as one document of this kind, which no API server serves. A controld that does not know charts
@@ -47,6 +49,9 @@ type Chart struct {
 	// Generated has the random passwords and keys in Objects. The values that the cluster already has take their place. If
 	// it is nil, as in a package from an earlier release, they are inferred from the differences between the renderings.
 	Generated [][]byte `json:"generated,omitzero"`
+	// Calls has the calls of template functions that a site repeats to get its own values for a rendering. If it is nil, as
+	// in a package from an earlier release, they are inferred from the form of the values.
+	Calls map[Rendering][]generatedvalues.Call `json:"calls,omitzero"`
 }
 
 // ChartObject is an object from a chart's templates.

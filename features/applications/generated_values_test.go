@@ -1,10 +1,16 @@
 package applications
 
 import (
+	"cmp"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 )
 
 // passwordChart has a generated password in a Secret, and a copy of it in a pod. Each rendering has another one.
@@ -23,6 +29,12 @@ func passwordSecret(password string) string {
 	return "{apiVersion: v1, kind: Secret, metadata: {name: db}, data: {password: " + base64.StdEncoding.EncodeToString([]byte(password)) + "}}"
 }
 
+func (c *testCluster) password() string {
+	encoded, _, _ := unstructured.NestedString(c.object("Secret/db").Object, "data", "password")
+	password, _ := base64.StdEncoding.DecodeString(encoded)
+	return string(password)
+}
+
 func (c *testCluster) wantPassword(password string) {
 	c.Helper()
 	c.wantState("shop", Applied, "")
@@ -33,6 +45,7 @@ func TestGeneratedValues_SurviveUpgradeRollbackAndRemoval(t *testing.T) {
 	for _, hook := range []*Hook{nil, {Events: []string{"pre-install"}}, {Events: []string{"pre-install", "pre-upgrade", "pre-rollback"}}} {
 		for _, listsValues := range []bool{true, false} {
 			withTestCluster(t, func(c *testCluster) {
+				var password string
 				for _, version := range []string{"2", "3", "3", "1", "4"} {
 					if version == "4" {
 						c.uninstall("shop.yaml")
@@ -43,8 +56,11 @@ func TestGeneratedValues_SurviveUpgradeRollbackAndRemoval(t *testing.T) {
 					}
 					c.writeChart("shop.yaml", version, chart)
 					c.syncDirectory()
-					c.wantPassword("install2")
-					c.wantField("Pod/p", "spec.args", "[v"+version+" --password=install2]")
+					if password = cmp.Or(password, c.password()); password == "install2" || len(password) != len("install2") {
+						c.Errorf("got the password %q, want the site's own", password)
+					}
+					c.wantPassword(password)
+					c.wantField("Pod/p", "spec.args", "[v"+version+" --password="+password+"]")
 				}
 				c.wantHistory("+Secret/db +Pod/p -Pod/p +Pod/p")
 			})
@@ -106,4 +122,78 @@ func TestGeneratedValues_HookWithoutAPlaceForItsValueFails(t *testing.T) {
 		c.syncDirectory()
 		c.wantState("shop", Failing, "pre-upgrade hook Secret db: cannot keep")
 	})
+}
+
+func TestGeneratedValues_DeletedHookAndNextLeaderUseTheSamePassword(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		const packed = "PackedPassword1"
+		c.writeChart("shop.yaml", "1", Chart{
+			Generated: [][]byte{[]byte(packed)},
+			Calls: map[Rendering][]generatedvalues.Call{
+				ForInstall: {{Function: "randAlphaNum", Args: []generatedvalues.Values{{"15"}}, Results: generatedvalues.Values{packed}}},
+			},
+			Objects: []ChartObject{
+				newHookObject("{apiVersion: v1, kind: ConfigMap, metadata: {name: setup}, data: {password: "+packed+"}}", "pre-install", 0, "hook-succeeded"),
+				newHookObject(job("create-user"), "pre-install", 1),
+				nonHookObject("", passwordSecret(packed)),
+			},
+		})
+		c.syncDirectory()
+		ofHook, _, _ := unstructured.NestedString(c.object("ConfigMap/setup").Object, "data", "password")
+		if ofHook == packed || len(ofHook) != len(packed) {
+			c.Errorf("got the password %q in the hook, want the site's own", ofHook)
+		}
+		c.setBeforeWriteHook(func(key string) error {
+			if key == "Secret/db" {
+				return errors.New("the API is down")
+			}
+			return nil
+		})
+		c.finishJob("create-user", "Complete")
+		c.wantField("ConfigMap/setup", "data.password", "absent")
+		c.stopLeader()
+		c.setBeforeWriteHook(nil)
+		c.startLeader()
+		c.settle()
+		c.wantPassword(ofHook)
+		records, err := ListFrom(c.Context(), c.watcher.recordStore())
+		must(c.T, err)
+		if got := DrawnValues(records["shop"].secret.Data); len(got) != 1 || got[0] != ofHook {
+			c.Errorf("got the drawn values %q, want %q", got, ofHook)
+		}
+	})
+}
+
+func TestGeneratedValues_SharedSecretOfAnEarlierPackageIsNotInstalled(t *testing.T) {
+	key := func(letter string) string {
+		return "-----BEGIN EC PRIVATE KEY-----\n" + strings.Repeat(letter, 64) + "\n-----END EC PRIVATE KEY-----\n"
+	}
+	hash := strings.Repeat("0a1b", 16)
+	withHash := Chart{Generated: [][]byte{[]byte(hash)}, Objects: []ChartObject{nonHookObject("", passwordSecret(hash))}}
+	withKey := Chart{Generated: [][]byte{}, Objects: []ChartObject{
+		nonHookObject(ForInstall, passwordSecret(key("A"))), nonHookObject(ForUpgrade, passwordSecret(key("B"))),
+	}}
+	for _, c := range []struct {
+		chart                         Chart
+		installed, upgraded, warnings string
+	}{
+		{chart: withHash, installed: "original", upgraded: "original", warnings: "[]"},
+		{chart: withKey, installed: key("C"), upgraded: key("B"), warnings: "pack the chart again"},
+	} {
+		withTestCluster(t, func(cluster *testCluster) {
+			cluster.writeChart("shop.yaml", "1", c.chart)
+			cluster.syncDirectory()
+			cluster.wantState("shop", Failing, "same generated value in data.password: pack the chart again")
+			cluster.wantHistory("")
+		})
+		withTestCluster(t, func(cluster *testCluster) {
+			cluster.install("shop.yaml", passwordSecret(c.installed))
+			cluster.writeChart("shop.yaml", "2", c.chart)
+			cluster.syncDirectory()
+			cluster.wantPassword(c.upgraded)
+			if got := fmt.Sprint(cluster.status("shop").Warnings); !strings.Contains(got, c.warnings) {
+				t.Errorf("got the warnings %s, want %s", got, c.warnings)
+			}
+		})
+	}
 }

@@ -220,7 +220,7 @@ func (c *objectClient) transferToOtherApplication(ctx context.Context, from *Rec
 	if i < 0 || live.GetDeletionTimestamp() != nil || isNamespace(refOf(live)) {
 		return nil
 	}
-	values, err := c.resolveGeneratedValues(ctx, claims[i].chart, claims[i].operation)
+	values, err := c.resolveGeneratedValues(ctx, claims[i].record, claims[i].chart, claims[i].operation)
 	if err != nil {
 		return err
 	}

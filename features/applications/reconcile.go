@@ -169,6 +169,9 @@ func (r *reconciler) runPreparePhase(ctx context.Context, op *operation) error {
 	if err := r.checkDataIsKept(ctx, op, objects); err != nil {
 		return err
 	}
+	if err := r.checkNoSharedSecrets(op, all); err != nil {
+		return err
+	}
 	needed := slices.Clone(r.chart.CRDs)
 	for _, o := range objects {
 		if isNamespace(refOf(o)) && len(needed)+len(preHooks) > 0 {

@@ -20,6 +20,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
+
+	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 )
 
 const (
@@ -32,6 +34,8 @@ const (
 	// releaseAnnotation holds the releaseState on the record's Secret. A peer that knows only format 1 drops unknown fields
 	// of the record when it writes it, but keeps annotations, so no hook is repeated during a rolling upgrade.
 	releaseAnnotation = "tripod.dev/release"
+	// drawnKey is the key of Record.drawn in the Secret's data. 0.2.0 drops it.
+	drawnKey = "generated"
 
 	secretType   = "tripod.dev/application"
 	secretPrefix = "application-"
@@ -87,6 +91,7 @@ type Record struct {
 	uids                map[Ref]types.UID // the UIDs that the objects had when they were applied
 	release             releaseState
 	files               fileIndex
+	drawn               generatedvalues.Drawn // the site's own passwords and keys for the current package
 	secret              *v1.Secret
 	compressedManifests []byte // compressed; during a removal they are kept for the delete hooks
 }
@@ -227,6 +232,9 @@ func decodeRecord(s *v1.Secret) *Record {
 	if json.Unmarshal([]byte(s.Annotations[releaseAnnotation]), &r.release) != nil {
 		r.release = releaseState{}
 	}
+	if json.Unmarshal(s.Data[drawnKey], &r.drawn) != nil {
+		r.drawn = nil
+	}
 	// Format 1 says only that some version was applied. That is enough to make the next change an upgrade.
 	if r.release.Deployed == nil && r.Applied != "" {
 		r.release.Deployed = &revision{Rendering: ForUpgrade}
@@ -252,6 +260,11 @@ func (r *Record) save(ctx context.Context, to RecordStore) error {
 		return err
 	}
 	s := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: secretPrefix + r.Name}, Type: secretType, Data: map[string][]byte{"record": record, "manifests": r.compressedManifests}}
+	if len(r.drawn) > 0 {
+		if s.Data[drawnKey], err = json.Marshal(r.drawn); err != nil {
+			return err
+		}
+	}
 	if r.secret != nil {
 		s.ObjectMeta = *r.secret.ObjectMeta.DeepCopy()
 	}

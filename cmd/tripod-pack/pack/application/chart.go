@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/tripod-cluster/tripod/features/applications"
+	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/textfile"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
@@ -37,6 +38,7 @@ type renderedChart struct {
 	crds    []object
 	objects []applications.ChartObject // ordinary objects, and then hooks
 	lookups []string                   // the kind and name of each object that the templates looked up
+	calls   []generatedvalues.Call
 }
 
 // chartContents renders a chart for an installation and for an upgrade. A chart that renders the same both times and has neither
@@ -69,7 +71,10 @@ func (r Recipe) chartContents(ctx context.Context, source string) (sourceContent
 	}
 	if err != nil { // Some charts refuse an upgrade unless they are given the passwords of the installation.
 		r.printNotice("this package can be installed, but cannot upgrade an earlier version: %v", err)
-		c.UpgradeError, upgrade = err.Error(), install
+		c.UpgradeError, upgrade, pairs = err.Error(), install, pairs[:1]
+	}
+	if c.Calls, err = randomCalls(pairs[0], pairs[len(pairs)-1]); err != nil {
+		return sourceContents{}, err
 	}
 	c.Objects = mergeRenderings(install.objects, upgrade.objects)
 	kept := valuesToKeep(pairs...)
@@ -154,13 +159,15 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 		lookups = append(lookups, kind+" "+name)
 		return map[string]any{}
 	}
+	var recorder generatedvalues.Recorder
+	recorder.Wrap(functions)
 	files, err := executeTemplates(ctx, func() (map[string]string, error) {
 		return engine.Engine{CustomTemplateFuncs: functions}.RenderWithContext(ctx, c, top)
 	})
 	if err != nil {
 		return out, err
 	}
-	out.lookups = lookups
+	out.lookups, out.calls = lookups, recorder.Calls
 	maps.DeleteFunc(files, func(name, _ string) bool { return strings.HasSuffix(name, "NOTES.txt") })
 	if err := checkRenderedLimits(files); err != nil {
 		return out, err

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/features/applications"
 	"github.com/tripod-cluster/tripod/features/supply/bundle/generatedvalues"
 )
 
@@ -35,10 +36,24 @@ func valuesToKeep(pairs ...[2]renderedChart) generatedvalues.Values {
 	return others
 }
 
+// randomCalls returns the calls with which a site generates its own values. Each pair has two renderings of the same input.
+func randomCalls(install, upgrade [2]renderedChart) (map[applications.Rendering][]generatedvalues.Call, error) {
+	trace := func(pair [2]renderedChart) ([]generatedvalues.Call, error) {
+		return generatedvalues.Trace(generatedvalues.Rendering{Objects: pair[0].manifests(), Calls: pair[0].calls},
+			generatedvalues.Rendering{Objects: pair[1].manifests(), Calls: pair[1].calls})
+	}
+	forInstall, err := trace(install)
+	if err != nil {
+		return nil, err
+	}
+	forUpgrade, err := trace(upgrade)
+	return map[applications.Rendering][]generatedvalues.Call{applications.ForInstall: forInstall, applications.ForUpgrade: forUpgrade}, err
+}
+
 func (r Recipe) printRandomObjects(install, again renderedChart, kept generatedvalues.Values) {
 	for _, o := range install.objects {
 		if fields := kept.Fields(o.Object); len(fields) > 0 {
-			r.printNotice("%s changes each time the chart is rendered: an upgrade keeps the site's generated values in %s", kindAndName(o.Object), strings.Join(fields, ", "))
+			r.printNotice("%s changes each time the chart is rendered: each site generates its own values in %s, and an upgrade keeps them", kindAndName(o.Object), strings.Join(fields, ", "))
 		} else if !slices.ContainsFunc(again.objects, sameObjectAs(o)) {
 			r.printNotice("%s changes each time the chart is rendered: an upgrade replaces its random parts, except for copies of values that it keeps", kindAndName(o.Object))
 		}

@@ -13,12 +13,20 @@ import (
 // packedRendering returns the objects of one rendering by name, and the generated values of the package.
 func packedRendering(t *testing.T, template string, rendering applications.Rendering) (objects map[string]object, values generatedvalues.Values) {
 	t.Helper()
+	return renderingOf(chartInPackage(t, template), rendering)
+}
+
+func chartInPackage(t *testing.T, template string) (chart applications.Chart) {
+	t.Helper()
 	documents, err := applications.Parse([]byte(build(t, Recipe{Source: chartWithTemplate(t, template)}).manifests(t)))
 	pt.Must(t, err)
 	spec, err := json.Marshal(documents[0].Object["spec"])
 	pt.Must(t, err)
-	var chart applications.Chart
 	pt.Must(t, json.Unmarshal(spec, &chart))
+	return chart
+}
+
+func renderingOf(chart applications.Chart, rendering applications.Rendering) (objects map[string]object, values generatedvalues.Values) {
 	objects = map[string]object{}
 	for _, o := range chart.Objects {
 		if o.Only == "" || o.Only == rendering {

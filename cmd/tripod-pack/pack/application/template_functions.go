@@ -1,6 +1,8 @@
 package application
 
 import (
+	"maps"
+	"slices"
 	"text/template"
 	"time"
 
@@ -24,6 +26,21 @@ func repeatableFunctions() template.FuncMap {
 	}
 	return template.FuncMap{
 		"now": func() time.Time { return now },
+		// Sprig returns these in a random order, in which the calls of two renderings would not correspond.
+		"keys": func(dicts ...map[string]any) []string {
+			keys := []string{}
+			for _, dict := range dicts {
+				keys = append(keys, slices.Sorted(maps.Keys(dict))...)
+			}
+			return keys
+		},
+		"values": func(dict map[string]any) []any {
+			values := []any{}
+			for _, key := range slices.Sorted(maps.Keys(dict)) {
+				values = append(values, dict[key])
+			}
+			return values
+		},
 		"bcrypt": func(password string) string {
 			return firstResult(call{"bcrypt", password, ""}, bcrypt(password))
 		},

@@ -48,6 +48,13 @@ func Resolve(values Values, targets []Target, useRecorded bool) (*Substitution, 
 			}
 		}
 	}
+	for _, t := range targets { // An earlier release has installed the package's own values.
+		for _, f := range fieldsOf(t.Live) {
+			for _, value := range values.in(f.text) {
+				s.current[value] = cmp.Or(s.current[value], value)
+			}
+		}
+	}
 	s.buildReplacer(all)
 	var errs []error
 	for _, o := range all {

@@ -16,7 +16,7 @@ type Substitution struct {
 	values Values
 	// sources are the places from which the next upgrade reads the values.
 	sources []occurrence
-	// current maps a value to its counterpart in the cluster. A value without one is new, and is applied as it is.
+	// current maps a value to its counterpart in the cluster. A value without one is new, until Draw gives it one.
 	current map[string]string
 	// kept has the fields of each manifest whose final text comes from the same field in the cluster.
 	kept     map[*object]map[string]keptField
