@@ -38,6 +38,9 @@ func addHardenedApplications(ctx context.Context, redactor *redact.Redactor, obj
 // only there, and the error can quote it. The rest of the record holds that error and the objects' kinds. Adding it
 // would remove phrases such as "connection refused" from every journal.
 func addApplication(redactor *redact.Redactor, record map[string][]byte) {
+	for _, value := range applications.DrawnValues(record) {
+		redactor.Add(value)
+	}
 	compressed, err := gzip.NewReader(bytes.NewReader(record["manifests"]))
 	if err != nil { // Manifests that cannot be read are never sent to the API server.
 		return
