@@ -25,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/destination/destinationtest"
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 	"github.com/tripod-cluster/tripod/internal/pki"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestSnapshotCommands_EncryptAndAuthenticate(t *testing.T) {
@@ -44,10 +45,15 @@ func TestSnapshotCommands_EncryptAndAuthenticate(t *testing.T) {
 	}
 	const value = "only-the-cluster-reads-this"
 	configMaps := p.client.Resource(schema.GroupVersionResource{Version: "v1", Resource: "configmaps"}).Namespace("default")
-	_, err := configMaps.Create(t.Context(), &unstructured.Unstructured{Object: map[string]any{
-		"apiVersion": "v1", "kind": "ConfigMap", "metadata": map[string]any{"name": "settings"}, "data": map[string]any{"k": value},
-	}}, metav1.CreateOptions{})
-	requireNoError(t, err)
+	poll.UntilNoError(t, importPeerTimeout, "the peer serves", func() error {
+		if status, err := admin.Status(t.Context()); err != nil || !status.Ready {
+			return errors.Join(errors.New("it is not ready"), err)
+		}
+		_, err := configMaps.Create(t.Context(), &unstructured.Unstructured{Object: map[string]any{
+			"apiVersion": "v1", "kind": "ConfigMap", "metadata": map[string]any{"name": "settings"}, "data": map[string]any{"k": value},
+		}}, metav1.CreateOptions{})
+		return err
+	})
 
 	run("peer", "snapshot save keyless.db", 0, "the cluster has no recovery key")
 	run("peer", "recovery-key --yes --recovery-key-file key", 0, "")
