@@ -127,12 +127,12 @@ func (s *Substitution) repeat(calls []Call, resultsOf func(i int, call Call, kno
 		}
 		if replaced := replacer.Replace(value); replaced != value {
 			s.current[value] = replaced
-		} else if decoded, err := base64.StdEncoding.DecodeString(own[encode(value)]); err == nil && len(decoded) > 0 {
+		} else if decoded, err := base64.StdEncoding.DecodeString(own[encode(value)]); err == nil && len(decoded) > 0 && string(decoded) != value {
 			s.current[value] = string(decoded) // A Secret has random bytes in its data.
 		}
 	}
 	for text, replaced := range own {
-		if s.current[text] == "" {
+		if s.current[text] == "" && (replaced != text || live[text] != "") { // An unchanged text is still the package's.
 			s.current[text] = replaced
 		}
 	}
@@ -146,6 +146,11 @@ func (s *Substitution) findInCluster(result string, live replacements) string {
 	text := withoutFinalNewline(result)
 	if current, ok := live[text]; ok {
 		return current + result[len(text):]
+	}
+	for _, indented := range forms(result)[1:] {
+		if current, ok := live[indented]; ok {
+			return string(asPEM(current)) + result[len(text):]
+		}
 	}
 	if parts := s.values.in(text); len(parts) > 0 && !slices.ContainsFunc(parts, func(part string) bool { return live[withoutFinalNewline(part)] == "" }) {
 		replaced := newReplacer(live).Replace(result)
