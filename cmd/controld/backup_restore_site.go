@@ -113,7 +113,7 @@ func (r *siteRestore) checkHost(f *flags) error {
 	cfg := r.options.Config
 	switch id, err := peer.ReadIdentity(cfg.StateDir); {
 	case err == nil:
-		return fmt.Errorf("this host is already the peer %s, and --site is for new hosts: restore a namespace or a PVC instead, or run `controld reset` first", id.Name)
+		return fmt.Errorf("this host is already the peer %s, and --site is for new hosts: use `controld snapshot restore` to roll this cluster back, restore a namespace or a PVC, or run `controld reset` first", id.Name)
 	case !errors.Is(err, peer.NoIdentity):
 		return err
 	case !cfg.HasBackupDestination():

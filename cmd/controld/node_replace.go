@@ -58,7 +58,7 @@ remains. The exit code is 2 if a step has failed or needs your decision.`,
 		},
 	})
 	c.Flags().BoolVar(&request.PoweredOff, "powered-off", false, "state that the lost host is off, and not only cut off from the network")
-	c.Flags().StringVar(&request.NewName, "with", "", "name of the new host (default: the old name)")
+	c.Flags().StringVar(&request.NewName, "with", "", "name of the new host, or of a node that has already joined (default: the old name)")
 	c.Flags().StringArrayVar(&request.Disks, "disk", nil, "empty disk of the new host for Ceph; can be repeated (default: the old paths)")
 	c.Flags().BoolVar(&cancel, "cancel", false, "stop the replacement; finished steps are not undone")
 	for _, name := range []string{"powered-off", "with", "disk"} {
