@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -61,6 +62,34 @@ func TestOpen_RawVolumeKeepsItsSectorSize(t *testing.T) {
 	}
 	if got := string(must[[]byte](t)(os.ReadFile(record))); !strings.Contains(got, `"format":1,`) {
 		t.Errorf("got %s, want format 1, which earlier versions open", got)
+	}
+}
+
+// contextWithHook reports when its user begins to wait.
+type contextWithHook struct {
+	context.Context
+	onWait func()
+}
+
+func (c contextWithHook) Done() <-chan struct{} {
+	c.onWait()
+	return c.Context.Done()
+}
+
+func TestOpen_LetsAShortCopyFinish(t *testing.T) {
+	p := newPool(t, disktest.Disk(t, "ext4", 64*mib))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib}))
+	unlock := must[func()](t)(p.locks.Take(t.Context(), "copied", "volumes", "v"))
+	wanted, unregister := p.runningCopies.register("v")
+	finishCopy := sync.OnceFunc(func() {
+		if wanted.Err() != nil {
+			t.Error("got a cancelled copy, want the pod to wait first")
+		}
+		unregister()
+		unlock()
+	})
+	if err := must[disks.Device](t)(p.Open(contextWithHook{t.Context(), finishCopy}, "v")).Close(); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -3,10 +3,26 @@ package images
 import (
 	"context"
 	"sync"
+
+	"github.com/tripod-cluster/tripod/api/disks"
 )
 
+// waitsForCopy is how often a pod waits for a volume's lock, for two seconds each, before it cancels a copy.
+const waitsForCopy = 5
+
+// lockForPod lets a short copy finish, because a cancelled clone cannot be made until the pod stops.
+func (p *Pool) lockForPod(ctx context.Context, name string) (done func(), err error) {
+	for range waitsForCopy {
+		if done, err = p.lockNameAndDir(ctx, "opened", "volumes", name); disks.CodeOf(err) != disks.Aborted {
+			return done, err
+		}
+	}
+	p.runningCopies.cancel(name)
+	return p.lockNameAndDir(ctx, "opened", "volumes", name)
+}
+
 // runningCopies are the running copies that need their source volume to stay unused, by the source's name.
-// A pod that wants the volume cancels the copy instead of waiting for it. The zero value is ready to use.
+// A pod that wants the volume waits briefly, and then cancels the copy. The zero value is ready to use.
 type runningCopies struct {
 	mu                   sync.Mutex
 	cancelBySourceVolume map[string]context.CancelFunc

@@ -459,8 +459,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 
 // Open returns the volume's device, attaching one if necessary.
 func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
-	p.runningCopies.cancel(name)
-	done, err := p.lockNameAndDir(ctx, "opened", "volumes", name)
+	done, err := p.lockForPod(ctx, name)
 	if err != nil {
 		return nil, err
 	}
