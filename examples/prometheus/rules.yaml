@@ -342,6 +342,13 @@ groups:
     annotations:
       summary: "containerd is down or misconfigured."
       description: "Check `systemctl status containerd` and /etc/containerd/config.toml. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodDirectoryUnavailable
+    expr: max by (code, node) (tripod_health_warnings{code="directory-unavailable"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer cannot use the LDAP directory, so nobody can log in there."
+      description: "Run `controld login` on that peer, and correct the directory or the setting `ldap`. Existing logins and kubeconfigs still work. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodDNSSettingsNotApplied
     expr: max by (code, node) (tripod_health_warnings{code="dns-settings-not-applied"}) > 0
     for: 15m
@@ -467,7 +474,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "A node is NotReady."
-      description: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      description: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there. If it is permanently gone, run `controld node replace NAME`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNodeNotRegistered
     expr: max by (code, node) (tripod_health_warnings{code="node-not-registered"}) > 0
     for: 5m
@@ -657,6 +664,13 @@ groups:
     annotations:
       summary: "A hardened cluster has no recovery key for its Secrets."
       description: "Run `controld recovery-key`, and keep the key outside the cluster. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSecurityOutdated
+    expr: max by (code, node) (tripod_health_warnings{code="security-outdated"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The cluster still has the security defaults of an earlier release."
+      description: "Resolve what `controld status` names. The cluster then applies the current defaults. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodSecurityRolloutBlocked
     expr: max by (code, node) (tripod_health_warnings{code="security-rollout-blocked"}) > 0
     for: 15m
