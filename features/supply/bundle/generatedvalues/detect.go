@@ -13,9 +13,10 @@ import (
 const minEmbeddedLength = 8
 
 const (
-	pemPattern = `-----BEGIN [A-Z ]+-----[^-]+-----END [A-Z ]+-----`
-	// wordPattern matches a whole alphanumeric string, UUID, base64 string or PEM block.
-	wordPattern = pemPattern + `|[\w+/-]+=*`
+	pemPattern    = `-----BEGIN [A-Z ]+-----[^-]+-----END [A-Z ]+-----`
+	bcryptPattern = `\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}`
+	// wordPattern matches a whole alphanumeric string, UUID, base64 string, bcrypt hash or PEM block.
+	wordPattern = pemPattern + `|` + bcryptPattern + `|[\w+/-]+=*`
 )
 
 var (

@@ -16,7 +16,7 @@ var (
 	// hashForm matches what may be a digest, in hexadecimal or in base32.
 	hashForm   = regexp.MustCompile(`^(?:[0-9a-f]{8,}|[0-9A-F]{8,}|[A-Z2-7]{8,})$`)
 	uuidForm   = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
-	bcryptForm = regexp.MustCompile(`\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}`)
+	bcryptForm = regexp.MustCompile(bcryptPattern)
 	printable  = regexp.MustCompile(`^[\s -~]+$`)
 )
 
