@@ -72,7 +72,7 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 	c.Flags().BoolVar(&isSite, "site", false, "restore the whole site, on a host that is not a peer")
 	c.Flags().StringVar(&source.keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed with --site")
 	c.Flags().BoolVar(&source.discardSecrets, "discard-unreadable-secrets", false, "restore without the Secrets whose encryption key is lost")
-	c.Flags().BoolVar(&site.allowUnauthenticated, allowUnauthenticatedFlag, false, "with --site: accept backups that the recovery key cannot prove to come from the cluster")
+	c.Flags().BoolVar(&site.allowUnauthenticated, "allow-unauthenticated", false, "with --site: accept backups that the recovery key cannot prove to come from the cluster")
 	c.Flags().BoolVar(&site.options.Alone, "alone", false, "with --site: test the restore on a spare host, without nodes or volumes")
 	c.Flags().StringVar(&site.options.Name, "name", "", "with --site: name of this peer (default: the host name in lower case)")
 	c.Flags().StringVar(&site.options.Place.Advertise, "advertise", "", "with --site: address at which other hosts reach this one (default: chosen from the routes)")
@@ -83,7 +83,7 @@ func backupRestoreCommand(f *flags) *cobra.Command {
 // checkBackupRestoreFlags rejects flags of another kind of restore. An empty value, as from an unset shell variable, must
 // never select a larger restore.
 func checkBackupRestoreFlags(c *cobra.Command, isSite bool) error {
-	siteFlags := []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted", allowUnauthenticatedFlag}
+	siteFlags := []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted", "allow-unauthenticated"}
 	objectFlags, claimFlags := []string{"only-deleted", "exclude", "include", "skip-trash"}, []string{"pvc", "to", "storage-class", "size", "sector-size"}
 	value := func(name string) string { return c.Flags().Lookup(name).Value.String() }
 	kind, rejected := "a namespace", slices.Concat(siteFlags, claimFlags)

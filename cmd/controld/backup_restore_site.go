@@ -103,8 +103,8 @@ func authenticateBackups(ctx context.Context, store sitebackup.ObjectStore, reco
 		return nil, err
 	}
 	if _, _, err := catalog.Open(ctx, store, authenticating); err != nil {
-		return nil, fmt.Errorf("the destination %w: %w; whoever could write to it may have chosen what the cluster will run: if you trust it, add --%s",
-			snapshot.ErrUnauthenticated, seal.ErrPublicKeyOnly, allowUnauthenticatedFlag)
+		return nil, fmt.Errorf("the destination %w: %w; whoever could write to it may have chosen what the cluster will run: if you trust it, add --allow-unauthenticated",
+			snapshot.ErrUnauthenticated, seal.ErrPublicKeyOnly)
 	}
 	return authenticating, nil
 }

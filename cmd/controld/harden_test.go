@@ -15,8 +15,9 @@ import (
 
 func TestStatus_ListsExemptNamespacesWithoutWarning(t *testing.T) {
 	st := peer.Status{Ready: true, Leader: "a"}
+	st.Security = &peer.SecurityStatus{Settings: security.Settings{Profile: security.Standard}}
 	before := len(problemMessages(st))
-	st.Security = &peer.SecurityStatus{Settings: security.Settings{Profile: security.Standard}, ExemptNamespaces: []string{"gpu", "logs"}}
+	st.Security.ExemptNamespaces = []string{"gpu", "logs"}
 	var out strings.Builder
 	if err := inspect.PrintStatus(&out, st); err != nil || !strings.Contains(out.String(), "root on the nodes: gpu, logs") || len(problemMessages(st)) != before {
 		t.Errorf("got %q, %v and the warnings %v; want the namespaces and no new warning", out.String(), err, problemMessages(st))

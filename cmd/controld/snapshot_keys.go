@@ -9,10 +9,8 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/snapshot"
 )
 
-const allowUnauthenticatedFlag = "allow-unauthenticated"
-
 func addAllowUnauthenticatedFlag(c *cobra.Command, allow *bool) {
-	c.Flags().BoolVar(allow, allowUnauthenticatedFlag, false, "accept a snapshot that cannot be proved to come from the cluster, such as a plain etcd file")
+	c.Flags().BoolVar(allow, "allow-unauthenticated", false, "accept a snapshot that cannot be proved to come from the cluster, such as a plain etcd file")
 }
 
 // snapshotKeys returns this host's keys and the recovery key, which may be empty. With allowUnauthenticated, a snapshot
