@@ -467,7 +467,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "A node is NotReady."
-      description: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      description: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there. If it is permanently gone, run `controld node replace NAME`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNodeNotRegistered
     expr: max by (code, node) (tripod_health_warnings{code="node-not-registered"}) > 0
     for: 5m
