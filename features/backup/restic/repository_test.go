@@ -294,6 +294,7 @@ func TestRun_CancelStopsStalledRequest(t *testing.T) {
 	r := restic.Repository{Program: restictest.Program(t), Handler: stall, Password: firstPassword, TempDir: t.TempDir()}
 	wantError(t, r.Init(ctx), context.Canceled)
 	ctx, cancel = context.WithCancel(t.Context())
+	defer cancel()
 	wantError(t, r.Prune(ctx), context.Canceled)
 }
 

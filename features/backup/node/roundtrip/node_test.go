@@ -135,7 +135,7 @@ func (n *node) tryBackup(t rapid.TB, v *volume) sitebackup.Volume {
 	last := n.run(t, sitebackup.Job{Backup: &sitebackup.BackupJob{Set: "20270101-020000", FreezeTimeout: 5 * time.Minute,
 		Volumes: []sitebackup.BackupVolume{{
 			CaptureVolume: sitebackup.CaptureVolume{Handle: v.handle(), Live: v.live},
-			Repository:    repository, Password: "password", Init: !n.hasRepository, Parent: v.lastSnapshot,
+			Repository:    repository, Password: repositoryPassword, Init: !n.hasRepository, Parent: v.lastSnapshot,
 		}},
 	}})
 	if last.Error != "" {
@@ -160,7 +160,7 @@ func (n *node) restore(t rapid.TB, saved sitebackup.Volume, pool, fsType string)
 	record := sitebackup.Restore{Source: saved}
 	for attempts = 1; ; attempts++ {
 		v := n.createVolume(t, pool, fsType, record.VolumeBytes(fsType))
-		job := &sitebackup.RestoreJob{Handle: v.handle(), Block: fsType == "", Data: saved.Data, Password: "password"}
+		job := &sitebackup.RestoreJob{Handle: v.handle(), Block: fsType == "", Data: saved.Data, Password: repositoryPassword}
 		last := n.run(t, sitebackup.Job{Restore: job})
 		if last.Error == "" {
 			return v, attempts
@@ -205,7 +205,7 @@ func (n *node) testRestore(t rapid.TB, saved sitebackup.Volume, pool string) sit
 	t.Helper()
 	scratch := sitebackup.ScratchFor(saved)
 	scratch.Pool = pool
-	job := &sitebackup.RestoreJob{Handle: sitebackup.ScratchDriver, Block: saved.Block, Data: saved.Data, Password: "password", Scratch: &scratch}
+	job := &sitebackup.RestoreJob{Handle: sitebackup.ScratchDriver, Block: saved.Block, Data: saved.Data, Password: repositoryPassword, Scratch: &scratch}
 	for {
 		last := n.run(t, sitebackup.Job{Driver: sitebackup.ScratchDriver, Restore: job})
 		for _, pattern := range []string{n.pools[pool].Pool(context.Background()).Where + "/.*-*", backuppool.RuntimeDir + "/mounts/*"} {
@@ -230,3 +230,5 @@ func (n *node) createVolume(t rapid.TB, pool, fsType string, size int64) *volume
 	must(t, err)
 	return &volume{Volume: created, poolName: pool, pool: n.pools[pool], mountPoint: filepath.Join(n.mountDir, name)}
 }
+
+const repositoryPassword = "a-password-of-sufficient-length"

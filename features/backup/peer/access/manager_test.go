@@ -145,7 +145,7 @@ func TestDestination_Lifecycle(t *testing.T) {
 	wantError(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: other.key}), "not the cluster's current recovery key")
 	wantError(t, p.openError(t, sitebackup.ReadWrite), "not initialized")
 	p.program = filepath.Join(disk, "missing")
-	wantError(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key}), "create the site repository")
+	wantError(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key}), "add the recovery key")
 	wantError(t, p.openError(t, sitebackup.ReadWrite), "did not finish")
 	p.program = program
 	must(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: sitebackup.Secret("# from paper\r\n" + strings.ToLower(string(p.key)))}))
