@@ -48,7 +48,7 @@ func TestReadSnapshot_ExemptsOnlyANamespaceFromBeforeTheBaseline(t *testing.T) {
 		plan, err := NewPlan(saved, stateOf(t), Options{})
 		must(t, err)
 		step := plan.step(Ref{kindNamespace, "shop"})
-		if podsecurity.IsExempt(step.toCreate) != tc.want || strings.Contains(step.Warning, "exempted from Pod Security for Deployment") != tc.want {
+		if podsecurity.IsExempt(step.toCreate) != tc.want || strings.Contains(step.Warning, "exempted from Pod Security for deployment.apps/agent") != tc.want {
 			t.Errorf("%s: got the labels %v and the warning %q, want an exemption: %t", name, step.toCreate.GetLabels(), step.Warning, tc.want)
 		}
 	}
