@@ -25,6 +25,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
+// auditVerbs has the verbs of resources, that of a login, and the further methods of other paths.
+var auditVerbs = []string{"get", "list", "watch", "create", "update", "patch", "delete", "deletecollection", "login", "post", "put", "head", "options"}
+
 func auditCommand(source apiSource) *cobra.Command {
 	var q auditapi.Query
 	var since, until string
@@ -51,6 +54,9 @@ func auditCommand(source apiSource) *cobra.Command {
 			}
 			if q.Limit == 0 {
 				return fmt.Errorf("the limit must be from 1 to %d", auditapi.MaxLimit)
+			}
+			if q.Verb != "" && !slices.Contains(auditVerbs, q.Verb) { // Its empty result would mislead.
+				return fmt.Errorf("--verb: the log has no verb %q: use one of %s", q.Verb, strings.Join(auditVerbs, ", "))
 			}
 			if err := q.Validate(); err != nil {
 				return err
@@ -125,9 +131,20 @@ func selectObject(q *auditapi.Query, source apiSource, args []string, notes io.W
 		return fmt.Errorf("the cluster has no resource %q: see `kubectl api-resources`, or name a deleted one as PLURAL.GROUP", kind)
 	case err != nil:
 		return fmt.Errorf("look up the resource %q: %w", kind, err)
+	case isClusterScoped(mapper, resource): // kubectl ignores the namespace too.
+		q.Namespace = ""
 	}
 	q.Group, q.Resource, q.Name = resource.Group, resource.Resource, name
 	return nil
+}
+
+func isClusterScoped(mapper meta.RESTMapper, resource schema.GroupVersionResource) bool {
+	kind, err := mapper.KindFor(resource)
+	if err != nil {
+		return false
+	}
+	mapping, err := mapper.RESTMapping(kind.GroupKind(), kind.Version)
+	return err == nil && mapping.Scope.Name() == meta.RESTScopeNameRoot
 }
 
 func searchAuditLogs(c *cobra.Command, source apiSource, q auditapi.Query) error {
@@ -193,7 +210,7 @@ func describeResult(r auditapi.Request) string {
 // reportCoverage says what the result leaves out, and returns an error if that includes the log of a peer.
 func reportCoverage(w io.Writer, result auditapi.Result) error {
 	if len(result.Requests) == 0 {
-		fmt.Fprintln(w, "No recorded request matches.")
+		fmt.Fprintln(w, "No recorded request matches. The default policy omits most reads, such as those of ConfigMaps and pod logs.")
 	}
 	if result.More {
 		fmt.Fprintf(w, "These are the newest %d matches. For older ones, raise --limit or set --until.\n", len(result.Requests))

@@ -31,6 +31,15 @@ func TestParseTime_AgesAndDates(t *testing.T) {
 	}
 }
 
+func TestAudit_RefusesAVerbThatNoRequestHas(t *testing.T) {
+	for _, verb := range []string{"exec", "apply", "Delete"} {
+		_, err := runAgainst(t, func(http.ResponseWriter, *http.Request) { t.Errorf("%s: got a search, want none", verb) }, "audit", "--verb", verb)
+		if err == nil || !strings.Contains(err.Error(), "deletecollection") {
+			t.Errorf("%s: got %v, want the list of verbs", verb, err)
+		}
+	}
+}
+
 func TestAudit_APartialResultExitsWith2(t *testing.T) {
 	out, err := runAgainst(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("user") != "ann" || r.FormValue("namespace") != "" {

@@ -103,11 +103,12 @@ func (s site) testSearch(t *testing.T) {
 		t.Errorf("got %v without the role, want a refusal that names it", err)
 	}
 	for line, want := range map[string][]string{
-		"secret/db -n default --since 1h":      {"admin create 201 false", "ldap:ann lee get 403 false", "admin delete 200 true", "admin delete 200 false"},
-		"secrets db --user ADMIN --limit 1":    {"admin delete 200 false"},
-		"secret/db --until 1h":                 nil,
-		"--verb login --user expired":          {"ldap:expired login 403 false"},
-		"--verb get --user ldap:bob --limit 1": {"ldap:bob get 200 false"},
+		"secret/db -n default --since 1h":                                  {"admin create 201 false", "ldap:ann lee get 403 false", "admin delete 200 true", "admin delete 200 false"},
+		"secrets db --user ADMIN --limit 1":                                {"admin delete 200 false"},
+		"secret/db --until 1h":                                             nil,
+		"--verb login --user expired":                                      {"ldap:expired login 403 false"},
+		"--verb get --user ldap:bob --limit 1":                             {"ldap:bob get 200 false"},
+		"clusterrolebindings -n shop --verb create --user admin --limit 1": {"admin create 201 false"},
 	} {
 		await(t, line, func() error {
 			out, err := run(t, auditor, "", strings.Fields("audit -o json "+line)...)

@@ -33,6 +33,7 @@ var (
 type Query struct {
 	// User matches the authenticated or the impersonated user, in any case, and with or without the prefix of a login.
 	User string `query:"user"`
+	// Verb matches exactly, except that delete includes deletecollection.
 	Verb string `query:"verb"`
 	// Resource is a plural name, such as deployments, in the API group Group.
 	Resource string `query:"resource"`

@@ -28,7 +28,11 @@ func newFilter(q auditapi.Query) filter {
 			f.required = append(f.required, []byte(`"`+key+`":"`+value+`"`))
 		}
 	}
-	require("verb", q.Verb)
+	if q.Verb == "delete" { // The text is also the start of deletecollection.
+		f.required = append(f.required, []byte(`"verb":"delete`))
+	} else {
+		require("verb", q.Verb)
+	}
 	require("resource", q.Resource)
 	if q.Resource == "" {
 		require("namespace", q.Namespace)
@@ -54,7 +58,8 @@ func (f filter) mayMatch(received time.Time, line []byte) bool {
 // matches checks all but the time.
 func (f filter) matches(r auditapi.Request) bool {
 	isUser := f.User == "" || f.matchesUser(r.User) || f.matchesUser(r.As)
-	return isUser && (f.Verb == "" || f.Verb == r.Verb) && f.matchesObject(r)
+	isVerb := f.Verb == "" || f.Verb == r.Verb || f.Verb == "delete" && r.Verb == "deletecollection"
+	return isUser && isVerb && f.matchesObject(r)
 }
 
 func (f filter) matchesUser(name string) bool {

@@ -59,16 +59,17 @@ func selects(q auditapi.Query, e auditv1.Event) bool {
 		users = append(users, e.ImpersonatedUser.Username)
 	}
 	isUser := slices.ContainsFunc(users, func(u string) bool { return strings.EqualFold(u, q.User) || strings.EqualFold(u, "ldap:"+q.User) })
-	o, at, isList := e.ObjectRef, e.RequestReceivedTimestamp.UnixMicro(), e.Verb == "list" && q.Resource != ""
-	return (q.User == "" || isUser) && (q.Verb == "" || q.Verb == e.Verb) && at >= q.Since && (q.Until == 0 || at <= q.Until) &&
+	isVerb := q.Verb == e.Verb || q.Verb == strings.TrimSuffix(e.Verb, "collection")
+	o, at, coversAll := e.ObjectRef, e.RequestReceivedTimestamp.UnixMicro(), e.Verb != "delete" && q.Resource != ""
+	return (q.User == "" || isUser) && (q.Verb == "" || isVerb) && at >= q.Since && (q.Until == 0 || at <= q.Until) &&
 		(q.Resource == "" || q.Resource == o.Resource && q.Group == o.APIGroup) &&
-		(q.Namespace == "" || q.Namespace == o.Namespace || isList && o.Namespace == "") && (q.Name == "" || q.Name == o.Name || isList && o.Name == "")
+		(q.Namespace == "" || q.Namespace == o.Namespace || coversAll && o.Namespace == "") && (q.Name == "" || q.Name == o.Name || coversAll && o.Name == "")
 }
 
 func TestProperty_ASearchFindsTheNewestMatchesOfAllPeers(t *testing.T) {
 	dir := t.TempDir()
 	from := func(values ...string) *rapid.Generator[string] { return rapid.SampledFrom(values) }
-	users, verbs, namespaces, names := from("ann", "ldap:ann", "Joann", `a<b>&"c\`, "zoë"), from("list", "delete"), from("", "shop", "lab"), from("", "web", "a&b")
+	users, verbs, namespaces, names := from("ann", "ldap:ann", "Joann", `a<b>&"c\`, "zoë"), from("list", "delete", "deletecollection"), from("", "shop", "lab"), from("", "web", "a&b")
 	resources, groups := from("pods", "secrets"), from("", "", "example.com")
 	sometimes := func(g *rapid.Generator[string]) *rapid.Generator[string] {
 		return rapid.OneOf(rapid.Just(""), rapid.Just(""), g)
