@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/tripod-cluster/tripod/store"
 )
 
 const ampleSpace = int64(1) << 40
@@ -104,6 +106,11 @@ func TestDiskSpace_WritesRefusedWhenFollowersAreFull(t *testing.T) {
 		}
 	}
 	t.Logf("refused after %v", time.Since(began))
+	for _, p := range c.peers {
+		if _, err := p.Propose(store.AsEssential(c.ctx()), putReq("b", "1")); err != nil {
+			t.Errorf("essential put at %s: got %v, want success", p.cfg.Name, err)
+		}
+	}
 	free[f[0].cfg.Name].Store(ampleSpace)
 	c.until("writes succeed", func() bool { _, err := l.Propose(c.ctx(), putReq("a", "4")); return err == nil })
 }

@@ -109,7 +109,7 @@ func (n *Node) Propose(ctx context.Context, r *pb.InternalRaftRequest) (store.Re
 	if err != nil {
 		return store.Result{}, fmt.Errorf("encode the request: %w", err)
 	}
-	vital := r.LeaseRevoke != nil || r.Compaction != nil || r.Alarm != nil || r.DeleteRange != nil || isConditionalDelete(r.Txn)
+	vital := r.LeaseRevoke != nil || r.Compaction != nil || r.Alarm != nil || r.DeleteRange != nil || isConditionalDelete(r.Txn) || store.IsEssential(ctx)
 	return n.prop.propose(ctx, record{kind: recRequest, payload: b, vital: vital})
 }
 

@@ -13,7 +13,7 @@ import (
 // it larger than limit bytes raises the NOSPACE alarm for member and is
 // refused with ErrGRPCNoSpace. While the alarm is active the store itself
 // refuses everything that grows; delete, compact, and then disarm it or let
-// Relieve do so. A limit of 0 or less is none.
+// Relieve do so. A limit of 0 or less is none. AsEssential exempts a request.
 //
 // The check looks at the state before the request, so that requests in flight
 // together may pass it by their own size.
@@ -51,13 +51,15 @@ func Relieve(ctx context.Context, p Proposer, s *Store, limit int64) (bool, erro
 func (s *Store) Full() bool { return s.view().alarmed(pb.AlarmType_NOSPACE) }
 
 func (q *quota) Propose(ctx context.Context, r *pb.InternalRaftRequest) (Result, error) {
+	if IsEssential(ctx) {
+		return q.proposeEssential(ctx, r)
+	}
 	grows := r.Put != nil || r.LeaseGrant != nil || r.Txn != nil && puts(r.Txn)
 	if !grows || q.s.Size()+int64(proto.Size(r))+versionCost <= q.limit {
 		return q.Proposer.Propose(ctx, r)
 	}
 	if !q.s.view().alarmed(pb.AlarmType_NOSPACE) {
-		alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: q.member, Alarm: pb.AlarmType_NOSPACE}
-		if _, err := q.Proposer.Propose(ctx, &pb.InternalRaftRequest{Alarm: alarm}); err != nil {
+		if err := q.changeAlarm(ctx, pb.AlarmRequest_ACTIVATE, q.member); err != nil {
 			return Result{}, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
 	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/store"
 )
 
 // CheckRevocable returns an error if the certificates of a user cannot be revoked.
@@ -28,7 +29,7 @@ func (l Ledger) CheckRevocable(user string) error {
 }
 
 // Revoke rejects all existing certificates of a user. For AdminUser, it also starts a new admin series. The local
-// replica has the change when it returns.
+// replica has the change when it returns. It succeeds in a full store, which the user may have filled.
 func (l Ledger) Revoke(ctx context.Context, user string) error {
 	if err := l.CheckRevocable(user); err != nil {
 		return err
@@ -37,7 +38,7 @@ func (l Ledger) Revoke(ctx context.Context, user string) error {
 	if user == AdminUser {
 		values[admincredential.Key] = admincredential.Series{ID: rand.Text()}
 	}
-	if err := l.Records.Write(ctx, values); err != nil {
+	if err := l.Records.Write(store.AsEssential(ctx), values); err != nil {
 		return err
 	}
 	if l.OnRevoke != nil {
