@@ -3,8 +3,10 @@
 package api
 
 import (
+	"flag"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,7 +45,11 @@ var out = os.Getenv("TRIPOD_BENCH")
 // alone has ours measured without anything beside it.
 var alone = os.Getenv("TRIPOD_BENCH_PEER") == "none"
 
-func TestMain(m *testing.M) { plane.Main(m, out != "" && !alone) }
+func TestMain(m *testing.M) {
+	flag.Parse()
+	onlyRevocations := strings.HasSuffix(flag.Lookup("test.run").Value.String(), "/revocations") // That part has no upstream side.
+	plane.Main(m, out != "" && !alone && !onlyRevocations)
+}
 
 var parts = []struct {
 	name    string
