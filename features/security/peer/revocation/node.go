@@ -28,27 +28,27 @@ type nodeRemover struct {
 }
 
 // remove deletes the Node only after the peers have applied the revocation, because the host would register it again.
-func (n nodeRemover) remove(ctx context.Context, q securityapi.RevokeRequest) (result securityapi.RemovedNode, _ error) {
+func (n nodeRemover) remove(ctx context.Context, q securityapi.RevokeRequest) (result securityapi.RemovedNode, err error) {
 	if problems := validation.IsDNS1123Subdomain(q.Name); len(problems) > 0 {
 		return result, fmt.Errorf("%q is not a node name: `kubectl get nodes` shows the names", q.Name)
-	}
-	client, err := n.client()
-	if err != nil {
-		return result, err
 	}
 	result.Revoked, err = n.revoker.revoke(ctx, credentials.NodePrefix+q.Name)
 	if err != nil {
 		return result, err
 	}
 	result.Name = q.Name
-	err = n.deleteObjects(ctx, client, &result)
+	err = n.deleteObjects(ctx, &result)
 	if err != nil && !hostapi.IsDryRun(ctx) {
 		return result, fmt.Errorf("the certificates of node %s are revoked, but its Node or pods remain: %w: run the command again", q.Name, err)
 	}
 	return result, err
 }
 
-func (n nodeRemover) deleteObjects(ctx context.Context, client kubernetes.Interface, result *securityapi.RemovedNode) error {
+func (n nodeRemover) deleteObjects(ctx context.Context, result *securityapi.RemovedNode) error {
+	client, err := n.client()
+	if err != nil {
+		return err
+	}
 	node, err := client.CoreV1().Nodes().Get(ctx, result.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: result.Name}}
