@@ -59,7 +59,7 @@ stored values, or has yet to apply them, is a difference unless it is down.`,
 			case len(plan.Differences) == 0 && len(plan.NotInEffect) > 0:
 				return cli.Exit(cli.ExitDegraded, errors.New("the site has stored the file's values, but not all hosts run with them: see `controld status`"))
 			case len(plan.Differences) == 0:
-				return cli.Exit(cli.ExitDegraded, errors.New("a part of the file waits for more hosts: `controld token` prints the join commands"))
+				return cli.Exit(cli.ExitDegraded, errors.New("a part of the file waits for more hosts: `controld token` prints the join command for nodes, and with --role peer for a peer"))
 			}
 			return cli.Exit(cli.ExitDegraded, errors.New("the site differs from the file: `controld config apply FILE` applies it"))
 		},

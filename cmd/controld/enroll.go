@@ -149,7 +149,8 @@ Keep tokens secret. -o token prints only TOKEN@HOST and needs --role or
 --node-name, and -o apt prints only the apt setup command.
 
 A node token joins any number of hosts under new names. To give a host the name
-of a removed node, or of another host that is not Ready, use --node-name.
+of a removed node, or of another host that is not Ready, use --node-name. That
+other host keeps its access, unless you run "controld node remove" first.
 
 A peer token gives access to the CA keys, and works for one host, which can
 resume an interrupted join. Create one for each peer.`,

@@ -242,7 +242,7 @@ func (j *joinClient) explain(err error) error {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.Is(err, pki.ErrWrongCluster):
-		return refusedError{fmt.Errorf("%s: %w: get a new join command from `controld token` on a peer of the right cluster", j.host, err)}
+		return refusedError{fmt.Errorf("%s: %w: get a new join command from `controld token --role peer` on a peer of the right cluster", j.host, err)}
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return refusedError{fixableError{fmt.Sprintf("the certificate of %s is valid from %s to %s, but the clock of this host says %s",
 			j.host, invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339)), "join with --set-clock to take the cluster's time, or correct the wrong clock with timedatectl"}}
