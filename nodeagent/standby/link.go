@@ -41,6 +41,8 @@ type Link struct {
 
 	cfg      LinkConfig
 	dnsFiles map[string]*os.File // the sockets that Server has inherited
+	// attachDelay is the time that Run waits before the first attachment.
+	attachDelay time.Duration
 
 	// Only Run uses these fields, and Close after it.
 	conn            *net.UnixConn // nil unless attached
@@ -65,11 +67,14 @@ func Open(cfg LinkConfig) (*Link, error) {
 		return nil, err
 	}
 	answer, held, err := ask(cfg.Dir, actionFetch)
+	defer held.close()
+	l := &Link{cfg: cfg, sockets: socketSet{}, attachDelay: firstUpdateDelay}
 	if err != nil && !isAbsent(err) {
 		cfg.Log.Warn("cannot get the sockets from the standby", "err", err)
+		if _, found := inherited[tablesSocket]; !found {
+			l.attachDelay = tableReplacementDelay
+		}
 	}
-	defer held.close()
-	l := &Link{cfg: cfg, sockets: socketSet{}}
 	if err := l.takeSockets(inherited, held); err != nil {
 		l.sockets.close()
 		return nil, err

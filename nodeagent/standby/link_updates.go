@@ -16,11 +16,14 @@ const (
 	absenceGrace = 10 * time.Second
 	// firstUpdateDelay lets the DNS server open its sockets before the first attachment.
 	firstUpdateDelay = 100 * time.Millisecond
+	// tableReplacementDelay postpones the first attachment of a noded that could not fetch the tables' socket. The attachment
+	// closes that socket, which deletes its tables, and noded waits up to 17 seconds before it writes its own policy rules.
+	tableReplacementDelay = 20 * time.Second
 )
 
 // Run keeps the standby up to date until ctx ends, and then asks it to take over.
 func (l *Link) Run(ctx context.Context) {
-	for pause := firstUpdateDelay; delay.Sleep(ctx, pause); pause = updateInterval {
+	for pause := l.attachDelay; delay.Sleep(ctx, pause); pause = updateInterval {
 		l.setProblem(l.sync(false))
 	}
 	l.setProblem(l.sync(true))

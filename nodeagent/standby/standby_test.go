@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -385,6 +386,42 @@ func TestLink_ReplacesSocketsThatItCouldNotFetch(t *testing.T) {
 		tables, err := (&nftables.Conn{}).ListTablesOfFamily(nftables.TableFamilyIPv4)
 		return err == nil && len(tables) == 1 && tables[0].Name == tableName+"_2"
 	})
+}
+
+func TestOpen_DelaysAttachmentIfOnlyTheStandbyMayHoldTheTables(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	h := newHost(t)
+	h.dns = nil
+	wantDelay := func(when string, want time.Duration) {
+		t.Helper()
+		if got := h.link.attachDelay; got != want {
+			t.Errorf("%s: got a delay of %v, want %v", when, got, want)
+		}
+	}
+	h.startNoded(t, nil)
+	wantDelay("without a standby", firstUpdateDelay)
+	stored := h.nodedStore(t)
+	h.killNoded()
+
+	unresponsive, err := net.Listen("unix", filepath.Join(h.dir, socketName))
+	check(t, err)
+	defer unresponsive.Close()
+	go func() {
+		for {
+			conn, err := unresponsive.Accept()
+			if err != nil {
+				return
+			}
+			conn.Close()
+		}
+	}()
+	h.startNoded(t, stored)
+	wantDelay("with the socket from systemd", firstUpdateDelay)
+	h.stopNoded(t)
+	h.startNoded(t, nil)
+	wantDelay("without that socket", tableReplacementDelay)
 }
 
 func TestDNSSocket_HasTheNameOfTheLastRelease(t *testing.T) {
