@@ -37,11 +37,18 @@ func switchToBaseline(t *testing.T, host int) node {
 
 	const path = "/opt/noded-baseline"
 	writeHostFile(t, host, path, "755", program)
-	bed.Host(host).Run(t, "mount --bind "+path+" /usr/bin/noded")
+	h := bed.Host(host)
+	// Stopping both units releases the protected tables, which a noded without a standby could not change.
+	h.Run(t, "systemctl stop noded noded-standby; mount --bind "+path+" /usr/bin/noded")
 	t.Cleanup(func() {
-		bed.Host(host).Run(t, "umount --lazy /usr/bin/noded && rm "+path+" && systemctl restart noded")
+		h.Run(t, "umount --lazy /usr/bin/noded; rm "+path+"; systemctl unmask --runtime noded-standby; systemctl restart noded noded-standby")
 		eventually(t, "the cluster is healthy", bed.CheckHealthy)
 	})
-	bed.Host(host).Run(t, "systemctl restart noded")
-	return newNode(t, "baseline", host, "noded")
+	units := []string{"noded", "noded-standby"}
+	if _, err := h.Try("noded standby --help", "--stop"); err != nil {
+		h.Run(t, "systemctl mask --runtime noded-standby")
+		units = []string{"noded"}
+	}
+	h.Run(t, "systemctl start noded")
+	return newNode(t, "baseline", host, units...)
 }

@@ -73,7 +73,7 @@ type node struct {
 	agentName string
 	host      int
 
-	agentProcesses []procDir // noded, or the kubelet and kube-proxy
+	agentProcesses []procDir // noded and its standby, or the kubelet and kube-proxy
 	runtimeProcess procDir
 	apiUsers       []string // the agents' API user names
 }
@@ -109,11 +109,11 @@ func TestBench(t *testing.T) {
 		r.scale = fullScale(t)
 		for _, host := range []int{nodedHost, kubeletHost} {
 			drainNode(t, host)
-			bed.Host(host).Run(t, "systemctl restart containerd noded") // start fresh, like the kubelet
+			bed.Host(host).Run(t, "systemctl restart containerd noded noded-standby") // start fresh, like the kubelet
 		}
 		r.nodes = []node{switchAgent(t, kubeletHost)}
 	}
-	r.nodes = append([]node{newNode(t, "noded", nodedHost, "noded")}, r.nodes...)
+	r.nodes = append([]node{newNode(t, "noded", nodedHost, "noded", "noded-standby")}, r.nodes...)
 	var all []figure.Figure
 	for _, part := range []struct {
 		name    string

@@ -19,7 +19,7 @@
 // Both nodes are measured at the same time: for 2 minutes without pods, then for 5 minutes with 100 pods each, starting
 // 100 s after the last pod is ready. The pods are idle servers with a token and no probe.
 //
-//   - Memory is the PSS of noded, or of the kubelet plus kube-proxy, averaged over ten samples.
+//   - Memory is the PSS of noded plus its standby, or of the kubelet plus kube-proxy, averaged over ten samples.
 //   - CPU time includes the agents' child processes. containerd's is reported separately, without its shims.
 //   - Writes are create, update, patch and delete requests, counted by the API servers. The benchmark creates a
 //     FlowSchema per node and kind of write, and reads apiserver_flowcontrol_dispatched_requests_total. It counts

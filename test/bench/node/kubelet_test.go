@@ -67,7 +67,7 @@ func (r *benchFixture) switchToKubelet(t *testing.T, host int) node {
 	t.Helper()
 	n := node{host: host}
 	fill := strings.NewReplacer("DIR", kubeletInstallDir, "VIP", bed.Fleet.VIP())
-	bed.Host(n.host).Run(t, "systemctl stop noded")
+	bed.Host(n.host).Run(t, "systemctl stop noded noded-standby")
 	t.Cleanup(func() {
 		logJournalTail(t, n, "bench-kubelet")
 		bed.Host(n.host).Run(t, fill.Replace(kubeletTeardownScript))
