@@ -4,7 +4,7 @@ package e2e
 
 import (
 	"context"
-	"strings"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -48,7 +48,7 @@ func TestStandby_FirewallReloadKeepsPolicies(t *testing.T) {
 		whole(t)
 	})
 	const reload = "nft -f /etc/nftables.conf\n"
-	const saveAndReload = `{ echo flush ruleset; for table in 'ip tripod_policy' 'bridge tripod_source'; do nft list table $table; done; } >/etc/nftables.conf
+	const saveAndReload = `{ echo flush ruleset; nft list ruleset | sed -En '/^table (ip tripod_policy|bridge tripod_source) /,/^}/p'; } >/etc/nftables.conf
 		timeout 60 sh -c 'until nft -f /etc/nftables.conf 2>/dev/null; do sleep 0.5; done'
 		cp /run/nftables.conf.stock /etc/nftables.conf
 		timeout 60 sh -c 'while nft list tables | grep -q "_2$"; do sleep 0.5; done'`
@@ -68,9 +68,17 @@ func TestStandby_FirewallReloadKeepsPolicies(t *testing.T) {
 		if dialFromOtherHost(time.Second) == nil {
 			t.Errorf("%s: another host connects to the isolated pod, want a timeout", step.name)
 		}
+		rules := in(t, standbyHost, "nft list ruleset")
 		for _, table := range []string{"ip tripod_policy", "bridge tripod_source"} {
-			if got := strings.Contains(in(t, standbyHost, "nft list table "+table), "flags owner"); got != step.protected {
-				t.Errorf("%s: got protected=%v for the table %s, want %v", step.name, got, table, step.protected)
+			// The name has a number while a new noded replaces the table.
+			copies := regexp.MustCompile(`table `+table+`(?:_\d+)? \{.*\n(\s*flags owner)?`).FindAllStringSubmatch(rules, -1)
+			if len(copies) == 0 {
+				t.Errorf("%s: the table %s is gone, want it kept", step.name, table)
+			}
+			for _, match := range copies {
+				if got := match[1] != ""; got != step.protected {
+					t.Errorf("%s: got protected=%v for the table %s, want %v", step.name, got, table, step.protected)
+				}
 			}
 		}
 	}
