@@ -87,6 +87,8 @@ func (s site) upgrade(t *testing.T) {
 	for _, h := range s.Peers() {
 		h.AwaitEqual(t, `dpkg-query -W -f '${Version}\n' controld noded tripod-kubectl | sort -u`, version)
 		h.Run(t, `for daemon in controld noded; do test /proc/$(systemctl show --value -p MainPID $daemon)/exe -ef /usr/bin/$daemon; done`)
+		h.AwaitEqual(t, "systemctl show -P StatusText noded-standby", "noded is running")
+		h.Await(t, "nft list table ip tripod_net", "flags owner")
 	}
 	s.AwaitNoWarnings(t)
 	s.app.CheckUnchanged(t, inventory)
