@@ -44,12 +44,12 @@ func TestStandby_FirewallReloadKeepsPolicies(t *testing.T) {
 
 	in(t, standbyHost, "grep -x 'flush ruleset' /etc/nftables.conf; cp -p /etc/nftables.conf /run/nftables.conf.stock")
 	t.Cleanup(func() {
-		in(t, standbyHost, "mv /run/nftables.conf.stock /etc/nftables.conf; nft flush ruleset; systemctl restart noded")
+		in(t, standbyHost, "mv /run/nftables.conf.stock /etc/nftables.conf; systemctl stop nftables; nft flush ruleset; systemctl restart noded")
 		whole(t)
 	})
 	const reload = "nft -f /etc/nftables.conf\n"
 	const saveAndReload = `{ echo flush ruleset; nft list ruleset | sed -En '/^table (ip tripod_policy|bridge tripod_source) /,/^}/p'; } >/etc/nftables.conf
-		timeout 60 sh -c 'until nft -f /etc/nftables.conf 2>/dev/null; do sleep 0.5; done'
+		systemctl restart nftables
 		cp /run/nftables.conf.stock /etc/nftables.conf
 		timeout 60 sh -c 'while nft list tables | grep -q "_2$"; do sleep 0.5; done'`
 	for _, step := range []struct {
