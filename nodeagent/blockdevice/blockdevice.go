@@ -81,6 +81,8 @@ func Mount(ctx context.Context, s Spec, dir string) error {
 		if err := prepareFileSystem(ctx, s); err != nil {
 			return err
 		}
+	case existing.FSType != s.Type: // A type such as proc ignores the device, and would give the pod the host's files.
+		return fmt.Errorf("%s is mounted as %s on this host, not as the requested file system %s: set fsType to match", s.Device, existing.FSType, s.Type)
 	case !readOnly && slices.Contains(strings.Split(existing.VFSOptions, ","), "ro"):
 		return fmt.Errorf("%s is mounted read-only on this host at %s: it cannot be mounted for writing until that mount is removed", s.Device, existing.Mountpoint)
 	default: // all mounts share the file system's read-only flag, so a reader must adopt it

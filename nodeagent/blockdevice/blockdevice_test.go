@@ -104,6 +104,19 @@ func TestMount_FormatsEmptyDeviceOnce(t *testing.T) {
 	}
 }
 
+// Whoever can create a pod chooses the fsType of an inline iSCSI volume.
+func TestMount_RefusesAnotherTypeForAMountedDevice(t *testing.T) {
+	dev, _ := newLoopDevice(t)
+	if _, err := mountInTempDir(t, Spec{Device: dev}); err != nil {
+		t.Fatal(err)
+	}
+	for _, fsType := range []string{"tmpfs", "ramfs,ext4", "xfs"} {
+		if _, err := mountInTempDir(t, Spec{Device: dev, Type: fsType}); err == nil || !strings.Contains(err.Error(), "is mounted as ext4") {
+			t.Errorf("%s: got %v, want a refusal that names the device's type", fsType, err)
+		}
+	}
+}
+
 // flushDevice writes the device's cached data to its backing file.
 func flushDevice(t *testing.T, dev string) {
 	t.Helper()
