@@ -89,7 +89,7 @@ func (v baselineValidator) Validate(ctx context.Context, a admission.Attributes,
 	if v.awaitsExemptions(ctx, a.GetNamespace()) {
 		return nil
 	}
-	rejection.ErrStatus.Message += exemptionAdvice(a.GetNamespace())
+	rejection.ErrStatus.Message += rejectionAdvice(a, rejection.ErrStatus.Message)
 	return rejection
 }
 
@@ -102,6 +102,18 @@ func (d *defaultPodSecurity) awaitsExemptions(ctx context.Context, name string) 
 	}
 	namespace, err := d.namespaces.GetNamespace(ctx, name)
 	return err == nil && (namespace.Labels[podsecurity.EnforceLabel] == "" || podsecurity.IsExempt(namespace))
+}
+
+// rejectionAdvice recognizes the pods of `kubectl debug`, whose default profile exceeds the baseline level. A debugging
+// session is no reason to exempt a namespace.
+func rejectionAdvice(a admission.Attributes, message string) string {
+	switch {
+	case strings.HasPrefix(a.GetName(), "node-debugger-"):
+		return ". A cluster administrator can run `kubectl debug` for a node with `--namespace kube-system`"
+	case strings.Contains(message, `"SYS_PTRACE"`):
+		return ". For `kubectl debug`, add `--profile=baseline`" + exemptionAdvice(a.GetNamespace())
+	}
+	return exemptionAdvice(a.GetNamespace())
 }
 
 func exemptionAdvice(namespace string) string {

@@ -91,6 +91,31 @@ func TestBaseline_AppliesToUnlabelledNamespacesOnceRecorded(t *testing.T) {
 	}
 }
 
+func TestBaseline_AdvisesTheFlagsOfKubectlDebug(t *testing.T) {
+	c := start(t)
+	c.enforceBaseline(t)
+	admin := c.admin(t)
+	room(t, admin, "debugged", nil)
+	pods := admin.CoreV1().Pods("debugged")
+	_, err := pods.Create(t.Context(), parsed[corev1.Pod](t, "metadata: {name: node-debugger-a-x7k2p}\nspec: "+hostPathSpec), createInDryRun)
+	if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "--namespace kube-system") || strings.Contains(err.Error(), podsecurity.ExemptCommand("debugged")) {
+		t.Errorf("a node's debugger: got %v, want a refusal that advises kube-system and no exemption", err)
+	}
+
+	_, err = pods.Create(t.Context(), pod("web"), metav1.CreateOptions{})
+	requireNoError(t, err)
+	t.Cleanup(func() { requireNoError(t, pods.Delete(context.Background(), "web", metav1.DeleteOptions{})) })
+	addDebugger := func(securityContext string) error {
+		patch := `{"spec": {"ephemeralContainers": [{"name": "debugger", "image": "x", "securityContext": ` + securityContext + `}]}}`
+		_, err := pods.Patch(t.Context(), "web", types.StrategicMergePatchType, []byte(patch), metav1.PatchOptions{}, "ephemeralcontainers")
+		return err
+	}
+	if err := addDebugger(`{"capabilities": {"add": ["SYS_PTRACE"]}}`); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "--profile=baseline") {
+		t.Errorf("the default profile: got %v, want a refusal that advises another one", err)
+	}
+	requireNoError(t, addDebugger("{}"))
+}
+
 // The baseline level has refused a probe of another host since 1.34, so that pod shows the effect of an older version.
 func TestProperty_Namespace_OnlyAnAdministratorWeakensPodSecurity(t *testing.T) {
 	c := start(t)
