@@ -64,7 +64,7 @@ func (p *importPlanner) exemptImportedNamespace(namespace *object, selected []*o
 func (s *Step) warnOfExemption(workload string) {
 	switch {
 	case workload == "", s.live != nil && podsecurity.IsExempt(s.live):
-	case s.writes():
+	case s.writes() && podsecurity.IsExempt(s.saved):
 		s.warn("it is exempted from Pod Security for %s, so whoever can create pods in it is root on the nodes", workload)
 	default:
 		s.warn("Pod Security may reject the pods of %s: to allow them, run `%s`", workload, podsecurity.ExemptCommand(s.Name))

@@ -54,6 +54,18 @@ func TestReadSnapshot_ExemptsOnlyANamespaceFromBeforeTheBaseline(t *testing.T) {
 	}
 }
 
+func TestNewPlan_AnnouncesNoExemptionThatItWithholds(t *testing.T) {
+	for _, labels := range []string{"", "team: a"} { // With another label, the Namespace is still reverted.
+		saved := stateOf(t, shop, hostAgent)
+		saved.exemptSavedNamespace()
+		plan := planFor(t, saved, stateOf(t, source("v1 Namespace", "shop, labels: {"+labels+"}", "")))
+		step := plan.step(Ref{kindNamespace, "shop"})
+		if podsecurity.IsExempt(plan.planner.result(step.Ref)) || strings.Contains(step.Warning, "it is exempted") || !strings.Contains(step.Warning, podsecurity.ExemptCommand("shop")) {
+			t.Errorf("with the labels %q: got the warning %q, want no exemption, and the command for one", labels, step.Warning)
+		}
+	}
+}
+
 func TestImport_ExemptsOnlyANamespaceThatItCreatesForAPrivilegedWorkload(t *testing.T) {
 	for name, tc := range map[string]struct {
 		exists      bool
