@@ -176,6 +176,8 @@ func startCluster(t *testing.T) *cluster {
 		must(t, c.create(t, o))
 	}
 	await(t, "the custom kind is served", func() error { return c.discover("Widget.example.com") })
+	// Until then, the leader would exempt the namespace of a test that has a privileged workload.
+	await(t, "the default Pod Security level is enforced", func() error { return c.checkRefusesHostPod(t, "other") })
 	return c
 }
 

@@ -15,6 +15,14 @@ import (
 
 const hostPod = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostPID: true, containers: [{name: c, image: web}]}}"
 
+func (c *cluster) checkRefusesHostPod(t *testing.T, namespace string) error {
+	_, err := c.resource(t, "Pod", namespace).Create(t.Context(), parse(t, namespace, hostPod), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+	if err == nil || !strings.Contains(err.Error(), podsecurity.ExemptCommand(namespace)) {
+		return fmt.Errorf("got %v, want a refusal with the command", err)
+	}
+	return nil
+}
+
 // Deleting the record gives the running peer the state that the restore of a snapshot of 0.2.0 leaves.
 func TestOldState_LeaderExemptsTheNamespaceWhosePodsNeedIt(t *testing.T) {
 	c := sharedCluster(t)
@@ -23,14 +31,6 @@ func TestOldState_LeaderExemptsTheNamespaceWhosePodsNeedIt(t *testing.T) {
 		c.createForTest(t, "", "{apiVersion: v1, kind: Namespace, metadata: {name: "+name+"}}")
 		c.settle(t, name)
 	}
-	wantRefusal := func() error {
-		_, err := c.resource(t, "Pod", others).Create(t.Context(), parse(t, others, hostPod), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-		if err == nil || !strings.Contains(err.Error(), podsecurity.ExemptCommand(others)) {
-			return fmt.Errorf("got %v, want a refusal with the command", err)
-		}
-		return nil
-	}
-	await(t, "the default level is enforced", wantRefusal)
 	must(t, c.create(t, parse(t, agents, `{apiVersion: apps/v1, kind: Deployment, metadata: {name: agent}, spec: {selector: {matchLabels: {a: b}},
 		template: {metadata: {labels: {a: b}}, spec: {hostPID: true, containers: [{name: c, image: web}]}}}}`)))
 
@@ -39,7 +39,7 @@ func TestOldState_LeaderExemptsTheNamespaceWhosePodsNeedIt(t *testing.T) {
 	defer etcd.Close()
 	_, err = etcd.Delete(t.Context(), podsecurity.BaselineKey)
 	must(t, err)
-	await(t, "the default level is enforced again", wantRefusal)
+	await(t, "the default level is enforced again", func() error { return c.checkRefusesHostPod(t, others) })
 	await(t, "the Deployment has its pod", func() error {
 		if len(c.read(t, agents).ofKind("Pod")) == 0 {
 			return fmt.Errorf("namespace %s has no pod", agents)
