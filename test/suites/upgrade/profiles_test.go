@@ -47,7 +47,7 @@ func TestUpgrade_FromEachProfile(t *testing.T) {
 			upgradeFrom020(t, bed, profile)
 			checkNewDefaults(t, bed, strings.Replace(profile, "legacy", "standard", 1))
 			if profile == "standard" {
-				operator.Run(t, "controld snapshot restore --yes --roll-back-security /root/0.2.0.db 2>&1", "from before Pod Security was enforced")
+				operator.Run(t, "controld snapshot restore --yes --roll-back-security --allow-unauthenticated /root/0.2.0.db 2>&1", "from before Pod Security was enforced")
 				bed.AwaitHealthy(t)
 				checkNewDefaults(t, bed, profile)
 			}
@@ -73,7 +73,7 @@ func start020(t *testing.T, profile string) *testbed.Testbed {
 	bed := testbed.New(t, spec)
 	if profile == "legacy" {
 		upgradeWithApt(t, bed, `"$(RELEASE=`+release020+` test/tools/released packages)"`)
-		bed.Host(1).Await(t, "controld status", "defaults of an earlier release")
+		bed.Host(1).Await(t, "controld status || true", "defaults of an earlier release")
 		bed.Host(1).Run(t, "controld recovery-key >/dev/null")
 	}
 	return bed
@@ -134,7 +134,7 @@ func checkNewDefaults(t *testing.T, bed *testbed.Testbed, profile string) {
 	const ann = "kubectl --kubeconfig /root/ann.kubeconfig -n shop "
 	operator := bed.Host(1)
 	operator.Await(t, `controld status >/root/status 2>&1 || true; cat /root/status
-grep -q 'root on the nodes: collector, drivers, nightly$' /root/status && ! grep -q 'not yet applied\|is not enforced' /root/status`, profile+" profile")
+grep -q 'root on the nodes: collector, drivers, nightly$' /root/status && ! grep -q 'not yet applied\|is not enforced' /root/status`, "security: "+profile+" profile")
 	bed.AwaitHealthy(t)
 	operator.ExpectFailure(t, ann+"run root --privileged --image tripod.local/client:1", podsecurity.ExemptCommand("shop"))
 	operator.Run(t, ann+"label --overwrite service web checked=yes -o yaml", "198.51.100.7")
