@@ -63,6 +63,7 @@ func benchVolumeLatency(t *testing.T, r *benchFixture) []figure.Figure {
 func (r *benchFixture) installCSIDriver(t *testing.T) {
 	t.Helper()
 	ns := r.createNamespace(t)
+	bed.ExemptNamespace(t, ns)
 	var names []string
 	for _, n := range r.nodes {
 		names = append(names, n.name())
