@@ -53,6 +53,8 @@ func commandRoute[Request, Response any](method, name, timeline string) hostapi.
 type InitRequest struct {
 	RecoveryKey Secret `json:"recoveryKey"`
 	TakeOver    bool   `json:"takeOver,omitempty"`
+	// AllowUnauthenticated accepts a destination whose password anyone with the public recovery key could have sealed.
+	AllowUnauthenticated bool `json:"allowUnauthenticated,omitempty"`
 }
 
 // SetRequest names a set. A verification without a set covers all sets.

@@ -44,7 +44,7 @@ func backupCommand(f *flags) *cobra.Command {
 
 func backupInitCommand() *cobra.Command {
 	var keyFile string
-	var takeOver bool
+	var request sitebackup.InitRequest
 	c := cli.Changing(&cobra.Command{
 		Use:   "init",
 		Short: "Prepare the backup destination",
@@ -69,14 +69,16 @@ same peers, the new cluster continues by itself. On new hosts, it needs
 			if key, err = seal.ExtractRecoveryKeys(key); err != nil {
 				return fmt.Errorf("--recovery-key %s: %w", keyFile, err)
 			}
-			if err := hostapi.Do(c.Context(), admin, sitebackup.InitRoute, sitebackup.InitRequest{RecoveryKey: sitebackup.Secret(key), TakeOver: takeOver}); err != nil {
+			request.RecoveryKey = sitebackup.Secret(key)
+			if err := hostapi.Do(c.Context(), admin, sitebackup.InitRoute, request); err != nil {
 				return err
 			}
 			return cli.Print(c, nil, cli.Text("The destination is ready. Remove the recovery key from this host, and run `controld backup create`.\n"))
 		},
 	})
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the cluster's recovery key, or - for standard input")
-	c.Flags().BoolVar(&takeOver, "take-over", false, "replace another cluster as the only one that may write to the destination")
+	c.Flags().BoolVar(&request.TakeOver, "take-over", false, "replace another cluster as the only one that may write to the destination")
+	c.Flags().BoolVar(&request.AllowUnauthenticated, "allow-unauthenticated", false, "accept existing backups that neither the CAs nor the recovery key can authenticate")
 	return c
 }
 

@@ -141,8 +141,9 @@ func UnsealPassword(sealed []byte, ids ...age.Identity) (sitebackup.Secret, erro
 	if err != nil {
 		return "", fmt.Errorf("decrypt the password in %s: %w", sitebackup.MarkerObject, ErrCorrupt)
 	}
-	password, err := io.ReadAll(io.LimitReader(r, maxPasswordBytes))
-	if err != nil || len(password) < minPasswordBytes {
+	// A snapshot is encrypted for the same keys, and its first bytes can be guessed. They must not pass for a password.
+	password, err := io.ReadAll(io.LimitReader(r, maxPasswordBytes+1))
+	if err != nil || len(password) < minPasswordBytes || len(password) > maxPasswordBytes {
 		return "", fmt.Errorf("decrypt the password in %s: %w", sitebackup.MarkerObject, ErrCorrupt)
 	}
 	return sitebackup.Secret(password), nil

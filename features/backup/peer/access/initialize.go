@@ -6,10 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"filippo.io/age"
-
 	"github.com/tripod-cluster/tripod/api/sitebackup"
-	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/features/backup/catalog"
 	"github.com/tripod-cluster/tripod/features/backup/destination"
 )
@@ -37,11 +34,7 @@ func (m *Manager) tryInitialize(ctx context.Context, c *connection, request site
 	if err != nil {
 		return err
 	}
-	given, err := seal.ParseRecoveryKey(string(request.RecoveryKey))
-	if err != nil {
-		return err
-	}
-	marker, password, err := m.findMarker(ctx, c, keys, given)
+	marker, password, err := m.findMarker(ctx, c, keys, request)
 	if err != nil {
 		return err
 	}
@@ -79,13 +72,10 @@ func (m *Manager) tryInitialize(ctx context.Context, c *connection, request site
 }
 
 // findMarker returns the destination's marker and password. It creates them if the destination is empty.
-func (m *Manager) findMarker(ctx context.Context, c *connection, keys keyring, recovery ...age.Identity) (sitebackup.Marker, sitebackup.Secret, error) {
+func (m *Manager) findMarker(ctx context.Context, c *connection, keys keyring, request sitebackup.InitRequest) (sitebackup.Marker, sitebackup.Secret, error) {
 	marker, err := catalog.ReadMarker(ctx, c.store)
 	if err == nil {
-		password, err := keys.password(marker)
-		if err != nil {
-			password, err = catalog.UnsealPassword(marker.SealedPassword, append(recovery, keys.identity)...)
-		}
+		password, err := keys.adoptPassword(marker, request)
 		return marker, password, err
 	}
 	if !errors.Is(err, catalog.ErrNotInitialized) && !errors.Is(err, catalog.ErrCorrupt) {

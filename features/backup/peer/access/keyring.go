@@ -57,12 +57,40 @@ func (k keyring) password(marker sitebackup.Marker) (sitebackup.Secret, error) {
 	return "", errors.New("this cluster does not have the password of the backup destination: run `controld backup init --recovery-key FILE`")
 }
 
+// adoptPassword returns the password of a marker that this cluster may not have seen yet. Whoever can write to the
+// destination can seal a password of their own for the public recovery key, and would then read all later backups.
+func (k keyring) adoptPassword(marker sitebackup.Marker, request sitebackup.InitRequest) (sitebackup.Secret, error) {
+	if password, err := k.onSitePassword(marker); err == nil || request.RecoveryKey == "" {
+		return password, err
+	}
+	authenticating, err := seal.AuthenticatingIdentity(string(request.RecoveryKey))
+	if err != nil {
+		return "", err
+	}
+	if password, err := catalog.UnsealPassword(marker.SealedPassword, authenticating); err == nil {
+		return password, nil
+	}
+	decrypting, err := seal.ParseRecoveryKey(string(request.RecoveryKey))
+	if err != nil {
+		return "", err
+	}
+	password, err := catalog.UnsealPassword(marker.SealedPassword, decrypting)
+	if err != nil || request.AllowUnauthenticated {
+		return password, err
+	}
+	return "", fmt.Errorf("the password in %s is not authenticated: %w; whoever wrote it could read all later backups: "+
+		"use an empty destination, or add --allow-unauthenticated if you trust this one", sitebackup.MarkerObject, seal.ErrPublicKeyOnly)
+}
+
 func (k keyring) recipientsHash() string {
 	h := sha256.New()
 	for _, g := range k.document.Authorities {
 		fmt.Fprintln(h, g.ID())
 	}
 	fmt.Fprintln(h, k.document.Recovery)
+	if k.document.RecoveryAuthenticates() { // 0.2.0 seals for the same keys without authentication.
+		fmt.Fprintln(h, "authenticated")
+	}
 	return fmt.Sprintf("%x", h.Sum(nil))
 }
 

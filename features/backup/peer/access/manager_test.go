@@ -102,9 +102,12 @@ func (p *testPeer) setCAs(t *testing.T, generations ...pki.Generation) {
 }
 
 func (p *testPeer) replaceRecoveryKey(t *testing.T) {
-	secret, public, err := seal.NewRecoveryKey()
+	secret, _, err := seal.NewRecoveryKey()
 	must(t, err)
-	p.key, p.document.Recovery = sitebackup.Secret(secret), []string{public}
+	recipient, err := seal.ParseRecoveryRecipient(secret)
+	must(t, err)
+	p.key = sitebackup.Secret(secret)
+	p.document.SetRecovery(recipient)
 	p.storeDocument(t)
 }
 

@@ -127,7 +127,7 @@ func (m *Manager) createFirstCopy(ctx context.Context, c *connection) (sitebacku
 	if err != nil {
 		return sitebackup.Marker{}, err
 	}
-	marker, _, err := m.findMarker(ctx, c, keys)
+	marker, _, err := m.findMarker(ctx, c, keys, sitebackup.InitRequest{})
 	return marker, err
 }
 
