@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 
 	"golang.org/x/crypto/bcrypt"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -111,6 +112,8 @@ func secretOf(name, expression string) string {
 
 func TestProperty_EachSiteHasItsOwnPasswordAndKeepsIt(t *testing.T) {
 	property.Check(t, 30, func(r *rapid.T) {
+		// By chance, a password can look like a digest. A package of 0.2.0 is then refused, although its source is inferable.
+		cryptotest.SetGlobalRandom(t, rapid.Uint64().Draw(r, "seed of the passwords"))
 		source := rapid.SampledFrom(passwordSources).Draw(r, "source")
 		use, addedUse := rapid.SampledFrom(passwordUses).Draw(r, "use"), rapid.SampledFrom(passwordUses).Draw(r, "use in version 2")
 		template := "{{ $p := " + source.template + " }}\n" + secretOf("password", "$p") + secretOf("use", use.template)

@@ -104,8 +104,8 @@ func (s *Substitution) Draw(calls []Call, earlier Drawn) (Drawn, error) {
 // results that the cluster has, of which the others are empty.
 func (s *Substitution) repeat(calls []Call, resultsOf func(i int, call Call, known Values) (Values, error)) error {
 	live := replacements{}
-	for value, current := range s.current {
-		live.add(Values{value, encode(value)}, Values{current, encode(current)})
+	for value, current := range withEncodings(s.current, 0) {
+		live.add(Values{value}, Values{current})
 	}
 	own := maps.Clone(live)
 	for i, call := range calls {
@@ -146,6 +146,9 @@ func (s *Substitution) findInCluster(result string, live replacements) string {
 	text := withoutFinalNewline(result)
 	if current, ok := live[text]; ok {
 		return current + result[len(text):]
+	}
+	if decoded, err := base64.StdEncoding.DecodeString(live[encode(result)]); err == nil && len(decoded) > 0 {
+		return string(decoded) // The cluster has only its encoding.
 	}
 	for _, indented := range forms(result)[1:] {
 		if current, ok := live[indented]; ok {

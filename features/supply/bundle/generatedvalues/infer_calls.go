@@ -48,6 +48,8 @@ func InferCalls(values Values, objects []*unstructured.Unstructured) []Call {
 			}
 		}
 	}
+	// An encoding is longer than its argument, which may contain another one.
+	slices.SortStableFunc(encodings, func(a, b Call) int { return len(a.Results[0]) - len(b.Results[0]) })
 	return append(sources, encodings...)
 }
 

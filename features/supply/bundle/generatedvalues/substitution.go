@@ -30,12 +30,7 @@ type keptField struct {
 
 // buildReplacer covers plain copies of a value, and base64 copies of a value or of its whole field, such as a caBundle.
 func (s *Substitution) buildReplacer(all []occurrence) {
-	replacements := map[string]string{}
-	for value, current := range s.current {
-		if len(value) >= minEmbeddedLength {
-			replacements[value], replacements[encode(value)] = current, encode(current)
-		}
-	}
+	replacements := withEncodings(s.current, minEmbeddedLength)
 	plain := newReplacer(replacements)
 	for _, o := range all {
 		if replaced := plain.Replace(o.text); replaced != o.text {
@@ -43,6 +38,22 @@ func (s *Substitution) buildReplacer(all []occurrence) {
 		}
 	}
 	s.replacer = newReplacer(replacements)
+}
+
+// withEncodings returns the counterparts of the values that have at least minLength bytes, and of their base64 encodings.
+// An encoding that is a value itself keeps its own counterpart.
+func withEncodings(counterparts map[string]string, minLength int) map[string]string {
+	all := map[string]string{}
+	for value, counterpart := range counterparts {
+		if len(value) < minLength {
+			continue
+		}
+		all[value] = counterpart
+		if encoded := encode(value); counterparts[encoded] == "" {
+			all[encoded] = encode(counterpart)
+		}
+	}
+	return all
 }
 
 // newReplacer returns a replacer that prefers the longest match.
