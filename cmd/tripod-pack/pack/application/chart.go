@@ -126,7 +126,21 @@ func mergeRenderings(install, upgrade []applications.ChartObject) (merged []appl
 	return merged
 }
 
-func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering, functions template.FuncMap) (out renderedChart, err error) {
+// maxRenderAttempts ends the search for an unambiguous rendering. Some passwords never need an escape.
+const maxRenderAttempts = 20
+
+// render draws the chart's random values again while a site could not tell a password from its escaped copy.
+func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering, functions template.FuncMap) (renderedChart, error) {
+	for attempt := 1; ; attempt++ {
+		out, err := r.renderOnce(ctx, source, rendering, functions)
+		if err != nil || attempt == maxRenderAttempts || !generatedvalues.HasAmbiguousEscape(out.calls) {
+			return out, err
+		}
+		r.Notice = func(string) {}
+	}
+}
+
+func (r Recipe) renderOnce(ctx context.Context, source string, rendering applications.Rendering, functions template.FuncMap) (out renderedChart, err error) {
 	values, err := r.loadValues()
 	if err != nil {
 		return out, err

@@ -150,6 +150,20 @@ func TestProperty_EachSiteHasItsOwnPasswordAndKeepsIt(t *testing.T) {
 	})
 }
 
+// A third of these passwords have no character that a URL must escape.
+func TestChart_OnlyTheURLHasTheEscapedPassword(t *testing.T) {
+	cryptotest.SetGlobalRandom(t, 1)
+	for range 8 {
+		chart := chartInPackage(t, "{{ $p := randBytes 24 }}\n"+secretOf("password", "$p")+secretOf("url", `printf "db://app:%s@db" (urlquery $p)`))
+		for range 8 {
+			site, _ := applyAtSite(t, chart, nil, false)
+			if got, want := site.text("url", "v"), "db://app:"+url.QueryEscape(site.text("password", "v"))+"@db"; got != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	}
+}
+
 func TestChart_EachSiteHasItsOwnCertificates(t *testing.T) {
 	for _, lookup := range []string{"", `{{ $_ := lookup "v1" "Secret" "default" "tls" }}`} {
 		chart := chartInPackage(t, lookup+`{{ $ca := genCAWithKey "ca" 1 (genPrivateKey "ecdsa") }}{{ $c := genSignedCert "web" nil (list "web.shop") 1 $ca }}`+"\n"+

@@ -29,6 +29,23 @@ func Trace(rendering, again Rendering) ([]Call, error) {
 	return usedCalls(calls, rendering.Objects), nil
 }
 
+// HasAmbiguousEscape reports whether urlquery has left a random text unchanged that may have punctuation at a site. The
+// rendering then does not show which of its copies must be escaped.
+func HasAmbiguousEscape(calls []Call) bool {
+	var mayHavePunctuation Values
+	for _, call := range calls {
+		switch call.Function {
+		case "randBytes", "randAscii", "shuffle", "derivePassword":
+			mayHavePunctuation = append(mayHavePunctuation, call.Results...)
+		case "urlquery":
+			if slices.Equal(call.Args[0], call.Results) && len(mayHavePunctuation.in(call.Results[0])) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // explainedCalls returns the calls whose results differ between two renderings, and whose arguments differ only by the
 // results of earlier ones. It also returns their results in the second rendering.
 func explainedCalls(first, second []Call) (calls []Call, secondResults []Values) {
