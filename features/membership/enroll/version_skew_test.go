@@ -22,7 +22,7 @@ func TestRestore_RefusesVersionSkew(t *testing.T) {
 		must(t, etcddb.Write(o.Path, snapshot, etcddb.Origin{}))
 		snapshot.Close()
 		checks := backup.Checks{VersionKey: clusterversion.Key, CheckVersion: clusterversion.CheckValue}
-		if _, err := backup.Verify(t.Context(), o.Path, false, checks); (err == nil) != want {
+		if _, err := backup.Verify(t.Context(), o.Path, etcddb.Options{}, checks); (err == nil) != want {
 			t.Errorf("verify a snapshot of %s: got %v, want accepted=%t", minor, err, want)
 		}
 		if _, _, err := o.read(); (err == nil) != want {
