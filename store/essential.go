@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -25,9 +26,9 @@ func IsEssential(ctx context.Context) bool { return ctx.Value(essentialKey{}) !=
 // proposeEssential lifts the NOSPACE alarms for the time of one write. An exception in the state machine would make the
 // replicas of different releases diverge. Meanwhile each peer's quota still refuses the other writes that exceed it.
 func (q *quota) proposeEssential(ctx context.Context, r *pb.InternalRaftRequest) (Result, error) {
-	lifted := map[uint64]bool{}
+	var lifted []uint64
 	defer func() {
-		for member := range lifted {
+		for _, member := range lifted {
 			// If this fails, the next write that exceeds a quota raises the alarm.
 			_ = q.changeAlarm(context.WithoutCancel(ctx), pb.AlarmRequest_ACTIVATE, member)
 		}
@@ -38,7 +39,9 @@ func (q *quota) proposeEssential(ctx context.Context, r *pb.InternalRaftRequest)
 			return result, err
 		}
 		for _, alarm := range q.s.view().listAlarms(pb.AlarmType_NOSPACE) {
-			lifted[alarm.MemberID] = true
+			if !slices.Contains(lifted, alarm.MemberID) {
+				lifted = append(lifted, alarm.MemberID)
+			}
 			if err := q.changeAlarm(ctx, pb.AlarmRequest_DEACTIVATE, alarm.MemberID); err != nil {
 				return Result{}, err
 			}
