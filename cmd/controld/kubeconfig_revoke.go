@@ -85,6 +85,8 @@ func revokeUser(c *cobra.Command, user string) error {
 	}
 	err = cli.Print(c, result, func(w io.Writer) error {
 		fmt.Fprintf(w, "All certificates of the user %q are revoked.\n", user)
+		fmt.Fprintln(w, "ServiceAccount tokens that the user has created or read stay valid until you delete their ServiceAccounts. "+
+			"`kubectl tripod audit --user NAME` shows what the user has done.")
 		return printRevocationNotes(w, result)
 	})
 	if err != nil {
@@ -96,7 +98,8 @@ func revokeUser(c *cobra.Command, user string) error {
 func printRevocationNotes(w io.Writer, result securityapi.Revoked) (err error) {
 	switch {
 	case !result.Known:
-		_, err = fmt.Fprintln(w, "No certificate is recorded under this name, so check its spelling: see `controld kubeconfig list`.")
+		_, err = fmt.Fprintln(w, "No certificate is recorded under this name, so check its spelling: see `controld kubeconfig list`. "+
+			"The revocation also covers certificates from 0.2.0, which are recorded only when they are used.")
 	case result.LogsIn:
 		_, err = fmt.Fprintln(w, "The user can log in again until you disable the account in the directory.")
 	}

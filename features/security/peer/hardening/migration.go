@@ -148,7 +148,11 @@ func (m *Manager) FinishUpgrade(ctx context.Context) []string {
 	if err != nil {
 		notes = append(notes, fmt.Sprintf("the new security defaults may not be in effect yet (%v): see `controld status`", err))
 	}
-	return notes
+	if m.deps.HasRecoveryKey() {
+		notes = append(notes, "a recovery key from 0.2.0 cannot prove that a snapshot or backup comes from this cluster: "+
+			"run `controld recovery-key`, and keep the old key for the older ones")
+	}
+	return append(notes, "peer tokens from 0.2.0 can be used repeatedly until they expire: delete those that `controld token list` shows")
 }
 
 func (m *Manager) finishUpgrade(ctx context.Context) (notes []string, err error) {

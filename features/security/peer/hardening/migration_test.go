@@ -142,7 +142,7 @@ func TestFinishUpgrade_NamesExemptNamespacesAndExternalIPs(t *testing.T) {
 	c.kube = fake.NewSimpleClientset(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.ServiceSpec{ExternalIPs: []string{"192.0.2.7"}}})
 	c.addNamespace("logs", "", "DaemonSet", true)
 	got := strings.Join(c.managers[0].FinishUpgrade(t.Context()), "\n")
-	for _, want := range []string{"root on the nodes: logs", "shop/web (192.0.2.7)", "gets the standard profile within minutes"} {
+	for _, want := range []string{"root on the nodes: logs", "shop/web (192.0.2.7)", "gets the standard profile within minutes", "a recovery key from 0.2.0", "peer tokens from 0.2.0"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got the notes %q, want %q", got, want)
 		}
