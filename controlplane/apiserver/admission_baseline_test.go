@@ -69,7 +69,7 @@ func TestBaseline_AppliesToUnlabelledNamespacesOnceRecorded(t *testing.T) {
 				p.Spec.ServiceAccountName = "driver"
 			}
 			_, err := admin.CoreV1().Pods(namespace).Create(t.Context(), p, createInDryRun)
-			if (err != nil) != rejected || rejected && !(apierrors.IsForbidden(err) && strings.Contains(err.Error(), podsecurity.ExemptCommand(namespace))) {
+			if (err != nil) != rejected || rejected && (!apierrors.IsForbidden(err) || !strings.Contains(err.Error(), podsecurity.ExemptCommand(namespace))) {
 				t.Errorf("%s, in %s: got %v, want a refusal with the command: %t", when, namespace, err, rejected)
 			}
 		}

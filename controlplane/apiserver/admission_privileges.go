@@ -64,6 +64,8 @@ func (v privilegeValidator) checkPodSecurityLabels(namespace, old *core.Namespac
 
 // checkExternalIPs returns an error if the Service takes traffic for an external address and port that it did not have.
 // Every node redirects that traffic, whoever owns the address (CVE-2020-8554). old is nil for a new Service.
+//
+//nolint:staticcheck // The field is deprecated, but still takes effect.
 func checkExternalIPs(service, old *core.Service) error {
 	if old == nil {
 		old = &core.Service{}

@@ -114,7 +114,7 @@ func (s *Server) answerOn(ctx context.Context, udp net.PacketConn, tcp net.Liste
 		// Shutdown would reset a connection whose query has not been read yet. The next server gets the later connections.
 		tcp.Close()
 		select {
-		case <-ended:
+		case <-ended: //nolint:errcheck // Closing the listener has caused the error.
 			left--
 		case <-time.After(tcpGrace):
 		}

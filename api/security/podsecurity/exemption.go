@@ -43,5 +43,5 @@ func IsWeaker(p, other api.LevelVersion) bool {
 	if other.Level == api.LevelPrivileged {
 		return false
 	}
-	return api.CompareLevels(p.Level, other.Level) < 0 || p.Version.Older(other.Version) && p.Version.Older(newestCheck())
+	return api.CompareLevels(p.Level, other.Level) < 0 || p.Older(other.Version) && p.Older(newestCheck())
 }

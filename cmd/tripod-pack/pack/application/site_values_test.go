@@ -131,7 +131,7 @@ func TestProperty_EachSiteHasItsOwnPasswordAndKeepsIt(t *testing.T) {
 		other, _ := applyAtSite(t, first, nil, false)
 		wantOwn("another site", other)
 		site, _ := applyAtSite(t, first, nil, false)
-		password := wantOwn("this site", site)
+		wantOwn("this site", site)
 
 		if old, shared := applyAtSite(t, first, nil, true); len(shared) == 0 {
 			wantOwn("a package of 0.2.0", old)
@@ -141,7 +141,7 @@ func TestProperty_EachSiteHasItsOwnPasswordAndKeepsIt(t *testing.T) {
 
 		second := chartInPackage(t, template+secretOf("added", addedUse.template))
 		for what, live := range map[string]siteObjects{"drawn": site, "installed by 0.2.0": packed} {
-			password = live.text("password", "v")
+			password := live.text("password", "v")
 			upgraded, _ := applyAtSite(t, second, live, false)
 			if got := upgraded.text("password", "v"); got != password || !use.matches(password, upgraded.text("use", "v")) || !addedUse.matches(password, upgraded.text("added", "v")) {
 				r.Errorf("%s: got %q, %q and %q after an upgrade, want the password %q", what, got, upgraded.text("use", "v"), upgraded.text("added", "v"), password)
