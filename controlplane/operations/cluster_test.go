@@ -217,7 +217,7 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 	must(t, err)
 	settings.Connect(hardening.Dependencies{
 		Operations: registry, Records: c.records, Raft: c, Kube: c.cachedNodesAndPods, HasRecoveryKey: yes,
-		CheckNextStart: func(security.Settings) error { return nil }, PrepareAPI: func(context.Context, bool) error { return nil },
+		CheckNextStart: func() error { return nil }, PrepareAPI: func(context.Context, bool) error { return nil },
 	})
 	p.addresses, err = readdresspeer.Open(dir, id)
 	must(t, err)
