@@ -49,9 +49,13 @@ func TestStandby_FirewallReloadKeepsPolicies(t *testing.T) {
 	})
 	const reload = "nft -f /etc/nftables.conf\n"
 	const saveAndReload = `{ echo flush ruleset; nft list ruleset | sed -En '/^table (ip tripod_policy|bridge tripod_source) /,/^}/p'; } >/etc/nftables.conf
-		systemctl restart nftables
+		timeout 60 sh -c 'until nft -f /etc/nftables.conf 2>/dev/null; do sleep 0.5; done'
 		cp /run/nftables.conf.stock /etc/nftables.conf
 		timeout 60 sh -c 'while nft list tables | grep -q "_2$"; do sleep 0.5; done'`
+	const saveAndRestart = `nft add table inet own; nft list ruleset >/etc/nftables.conf
+		systemctl restart nftables || true
+		nft list table inet own
+		cp /run/nftables.conf.stock /etc/nftables.conf; systemctl restart nftables`
 	for _, step := range []struct {
 		name, script string
 		protected    bool
@@ -61,6 +65,7 @@ func TestStandby_FirewallReloadKeepsPolicies(t *testing.T) {
 		{"noded has crashed", killNoded + reload + awaitNextNoded, true},
 		{"the firewall was saved with noded's tables", saveAndReload, true},
 		{"noded is stopped", "systemctl stop noded; " + reload, true},
+		{"the firewall was saved and restarted", saveAndRestart, true},
 		{"the standby has restarted", "systemctl restart noded-standby; " + reload, true},
 		{"both units are stopped", "systemctl stop noded-standby", false},
 	} {
