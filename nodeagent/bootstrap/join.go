@@ -155,6 +155,9 @@ func Join(ctx context.Context, o Options) error {
 		return fmt.Errorf("%s cannot be read, and %s may belong to a different cluster than this token: if it is the same cluster, join with --force, otherwise run `noded reset` first", j.paths.CA(), j.paths.ClientCert())
 	}
 	if resumed {
+		if err := j.checkKnownPeers(ctx); err != nil {
+			return err
+		}
 		err = j.checkHost(ctx, j.paths.SavedCluster())
 	} else {
 		err = j.enroll(ctx)
