@@ -52,7 +52,7 @@ var (
 	NodeNotRegistered = define(Definition{
 		Code: "node-not-registered", Severity: SeverityCritical,
 		Title:    "A node cannot register",
-		NextStep: "Fix the error from the API server. After a timeout, run `controld status` on a peer.",
+		NextStep: "Fix the error from the API server. If it is Unauthorized, the node may have been removed, and must join again. After a timeout, run `controld status` on a peer.",
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-node-is-notready",
 	})
 	NodeFeedDenied = define(Definition{
@@ -63,7 +63,7 @@ var (
 	NodeOffline = define(Definition{
 		Code: "node-offline", Severity: SeverityCritical,
 		Title:    "A node runs its pods without the control plane",
-		NextStep: "Start the peers, or repair the network between them and the node.",
+		NextStep: "Start the peers, or repair the network between them and the node. A node that was removed must join again.",
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-node-is-notready",
 	})
 	NodeCertificateExpired = define(Definition{

@@ -433,7 +433,7 @@ var errNoUpgrade = errors.New("no upgrade is under way")
 func Command(p Plan, command string) (Plan, error) {
 	switch {
 	case command == "back" && (p.ID == "" || p.Check || p.Back && !p.Open() || p.Stage == Preflight && !p.Open()):
-		return p, errors.New("there is no upgrade to roll back")
+		return p, errors.New("there is no upgrade to roll back; if a restore has removed its record, downgrade one host at a time with apt, nodes first")
 	case command == "back" && p.StoppedByRestore() && p.Stage == Snapshot:
 		return p, errors.New("cannot roll back: the restored snapshot does not record which hosts were upgraded: run `controld upgrade cancel`, and downgrade the hosts with apt if needed")
 	case command == "back" && p.OneWay != "" && p.Stage != Preflight && p.Stage != Snapshot:
