@@ -481,14 +481,14 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "A node cannot register."
-      description: "Fix the error from the API server. After a timeout, run `controld status` on a peer. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      description: "Fix the error from the API server. If it is Unauthorized, the node may have been removed, and must join again. After a timeout, run `controld status` on a peer. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNodeOffline
     expr: max by (code, node) (tripod_health_warnings{code="node-offline"}) > 0
     for: 5m
     labels: {severity: critical}
     annotations:
       summary: "A node runs its pods without the control plane."
-      description: "Start the peers, or repair the network between them and the node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      description: "Start the peers, or repair the network between them and the node. A node that was removed must join again. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNodeSettingsRefused
     expr: max by (code, node) (tripod_health_warnings{code="node-settings-refused"}) > 0
     for: 15m
