@@ -68,7 +68,7 @@ func TestBench(t *testing.T) {
 		for _, part := range parts {
 			t.Run(part.name, func(t *testing.T) { part.measure(t, p, smoke) })
 		}
-		t.Run("revocations", func(t *testing.T) { revocations(t, p, smoke) })
+		t.Run("revocations", func(t *testing.T) { requestsAfterRevoking(t, p, smoke.revocations, smoke) })
 		return
 	}
 	s := full
@@ -109,7 +109,7 @@ func TestBench(t *testing.T) {
 		})
 	}
 	t.Run("revocations", func(t *testing.T) {
-		figures := append(revocations(t, plane.Ours(t, s.peers[0]), s), figure.Load())
+		figures := []figure.Figure{revocations(t, s), figure.Load()}
 		if err := figure.Publish("", "api: revocations", figures); err != nil {
 			t.Fatal(err)
 		}
