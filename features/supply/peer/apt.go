@@ -1,13 +1,12 @@
 package peer
 
 import (
-	"crypto/hmac"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/api/upkeepapi"
 	"github.com/tripod-cluster/tripod/features/supply/apt"
@@ -16,10 +15,8 @@ import (
 
 // These strings are inputs of the key derivation. Changing them would invalidate the apt credentials of existing hosts.
 const (
-	purposeSigningKey   = "the key of the supply"
-	purposePassword     = "the password of apt"
-	purposePeerPassword = "the password of apt on peers"
-	aptKeyName          = "Tripod cluster's supply"
+	purposeSigningKey = "the key of the supply"
+	aptKeyName        = "Tripod cluster's supply"
 )
 
 // signingKey returns the repository signing key of the oldest CA generation, which every host trusts.
@@ -31,22 +28,17 @@ func (s *Server) signingKey() (apt.Key, error) {
 	return apt.NewKey(aptKeyName, secrets[len(secrets)-1])
 }
 
-func (s *Server) passwordMatches(purpose, given string) bool {
-	secrets, _ := s.PKI.DeriveSecrets(purpose) // on error there are no secrets, so the password is rejected
-	return slices.ContainsFunc(secrets, func(secret []byte) bool { return hmac.Equal([]byte(hex.EncodeToString(secret)), []byte(given)) })
-}
-
 // AptSettings returns the apt settings that all hosts share.
 func (s *Server) AptSettings() (*upkeepapi.Apt, error) {
 	trust, err := s.PKI.Trust()
 	if err != nil {
 		return nil, err
 	}
-	passwords, err := s.PKI.DeriveSecrets(purposePassword)
+	password, err := s.aptPasswords().forNodes()
 	if err != nil {
 		return nil, err
 	}
-	a := &upkeepapi.Apt{ServesSuites: true, CA: []byte(trust.Bundle), Password: hex.EncodeToString(passwords[0]), Version: s.Consumers.InstalledVersion()}
+	a := &upkeepapi.Apt{ServesSuites: true, CA: []byte(trust.Bundle), Password: password, Version: s.Consumers.InstalledVersion()}
 	secrets, err := s.PKI.DeriveSecrets(purposeSigningKey)
 	if err != nil {
 		return nil, err
@@ -74,11 +66,11 @@ func (s *Server) AptSettings() (*upkeepapi.Apt, error) {
 // WithPeerPassword returns a copy of the shared settings with the password that also gives access to application
 // packages.
 func (s *Server) WithPeerPassword(common upkeepapi.Apt) (*upkeepapi.Apt, error) {
-	passwords, err := s.PKI.DeriveSecrets(purposePeerPassword)
+	password, err := s.aptPasswords().newest(purposePeerPassword)
 	if err != nil {
 		return nil, err
 	}
-	common.PeerPassword = hex.EncodeToString(passwords[0])
+	common.PeerPassword = password
 	return &common, nil
 }
 
@@ -95,6 +87,10 @@ func (s *Server) serveSetupScript(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.Suites = catalog.Suites()
+	if a.Password, err = s.aptPasswords().forSetup(time.Now()); err != nil {
+		http.Error(w, fmt.Sprint("cannot derive the apt password: ", err), http.StatusServiceUnavailable)
+		return
+	}
 	script, err := setupsignature.Sign(s.PKI, s.Consumers.SetupScript(*a))
 	if err != nil {
 		http.Error(w, fmt.Sprint("cannot sign the apt settings: ", err), http.StatusServiceUnavailable)

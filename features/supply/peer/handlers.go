@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"time"
 
 	v1 "k8s.io/api/core/v1"
 
@@ -49,8 +50,8 @@ func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
 func (s *Server) servePackages(w http.ResponseWriter, r *http.Request) {
 	packages := repository.Server{Keeper: s.Supply, Key: s.signingKey}
 	switch _, password, _ := r.BasicAuth(); {
-	case s.passwordMatches(purposePassword, password):
-	case s.passwordMatches(purposePeerPassword, password):
+	case s.aptPasswords().admitsNode(password, time.Now()):
+	case s.aptPasswords().matches(purposePeerPassword, password):
 		packages.Applications = true
 	default:
 		requestBasicAuth(w)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/nodefeed"
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
@@ -106,6 +107,7 @@ func (s *Server) SyncDesiredStates(ctx context.Context) error {
 		return nil
 	}
 	plans, items, peers := s.Records.Changes(ctx, upgrade.Dir), s.Records.Changes(ctx, supply.Dir), s.Records.Changes(ctx, "/tripod/peers/")
+	revocations := s.Records.Changes(ctx, credentials.RevocationsPrefix) // The removal of a node changes apt's password.
 	for {
 		if err := s.desired.refreshDesiredState(); err != nil {
 			s.Log.Warn("cannot publish supply and upgrade changes to hosts", "err", err)
@@ -116,6 +118,7 @@ func (s *Server) SyncDesiredStates(ctx context.Context) error {
 		case <-plans:
 		case <-items:
 		case <-peers:
+		case <-revocations:
 		case <-time.After(time.Minute):
 		}
 	}
