@@ -109,16 +109,16 @@ func checkRemovedNode(t *testing.T) {
 
 	t.Log("a removed node cannot come back")
 	const aptPassword = "sed -n '$s/.* //p' /etc/apt/auth.conf.d/tripod-supply.conf"
-	aptStatus := func(password string) string {
-		return "curl -sk -o /dev/null -w '%{http_code}' -u apt:" + password + " https://" + first.Addr() + ":6443/tripod/v1/apt/InRelease"
+	download := func(password string) string {
+		return "rm -f /tmp/index; /usr/lib/apt/apt-helper download-file https://apt:" + password + "@" + first.Addr() + ":6443/tripod/v1/apt/InRelease /tmp/index"
 	}
 	first.Run(t, "controld supply add /srv/repo")
 	stolenPassword := worker.Await(t, aptPassword+" | grep .")
-	worker.Await(t, aptStatus(stolenPassword), "200")
+	worker.Await(t, download(stolenPassword))
 	first.Run(t, "controld node remove worker", "is removed", "could join under another name", "still the peer "+worker.Name())
 	stolen.awaitStatus(t, ownNode, http.StatusUnauthorized, 2*time.Second)
-	worker.Run(t, aptStatus(stolenPassword), "401")
-	first.Await(t, aptStatus("$("+aptPassword+")"), "200")
+	worker.ExpectFailure(t, download(stolenPassword), "401")
+	first.Await(t, download("$("+aptPassword+")"))
 	worker.ExpectFailure(t, join+token, "does not accept this host's certificate", "controld token --node-name worker")
 	worker.ExpectFailure(t, join+"--force "+token, "was removed from the cluster")
 	first.ExpectFailure(t, "kubectl get node worker", "NotFound")
