@@ -1,0 +1,75 @@
+// The peers, the racks and the nodes.
+
+const hostLevel = host => host.problems && levelRank(host.problemLevel) < levelRank(host.level) ? host.problemLevel : host.level;
+const hasProblem = host => isProblem(hostLevel(host));
+const hostState = host => [badge(host.level, host.state), host.cordoned && muted(' cordoned')];
+const formatPods = pods => pods ? [`${formatCount(pods.used)} `, muted(`/ ${formatCount(pods.total)}`)] : unknownValue;
+
+function racksOf(nodes) {
+  return [...Map.groupBy(nodes, node => node.rack ?? '')].map(([name, members]) => {
+    const total = field => ({used: sum(members, node => node[field]?.used), total: sum(members, node => node[field]?.total)});
+    return {name, nodes: members, problems: members.filter(hasProblem).length, cpu: total('cpu'), memory: total('memory'), pods: total('pods')};
+  });
+}
+
+function hostColumns(...specific) {
+  return [
+    {title: 'Name', width: 14, value: host => host.name, cell: host => link(hostRoute(host.name), host.name)},
+    {title: 'State', width: 13, value: host => LEVELS.length * levelRank(hostLevel(host)) + levelRank(host.level), cell: hostState},
+    textColumn('Address', 11, 'address'),
+    ...specific,
+    {title: 'Warnings', width: 15, descending: true, value: host => host.problems ?? '', cell: host => host.problems && badge(host.problemLevel, host.problems)},
+  ];
+}
+
+const loadColumns = () => [
+  usageColumn('CPU', 16, 'cpu', formatCores),
+  usageColumn('Memory', 16, 'memory', formatBytes),
+  {title: 'Pods', width: 7, descending: true, value: row => row.pods?.used ?? -1, cell: row => formatPods(row.pods)},
+];
+
+function peersPanel(page) {
+  const {peers} = page.hosts;
+  return panel('peers', 'Peers', null, table({
+    id: 'peers', label: 'Peers', rows: matching(peers), keyOf: peer => peer.name, sortBy: 'Name', empty: peers ? 'No peers match.' : 'No peers are known.',
+    columns: hostColumns(...[
+      textColumn('Version', page.static ? 14 : 24, 'version'),
+      page.static && numberColumn('Memory', 10, 'residentBytes', formatBytes),
+      numberColumn('Disk free', 16, 'diskFree', formatBytes),
+      numberColumn('Raft lag', 7, 'lag', formatCount),
+    ].filter(Boolean)),
+  }));
+}
+
+function racksPanel(nodes) {
+  const [cpu, memory, pods] = loadColumns();
+  return nodes.some(node => node.rack) && panel('racks', 'Racks', null, table({
+    id: 'racks', label: 'Racks', rows: racksOf(nodes), keyOf: rack => rack.name, sortBy: 'State', pageSize: 8,
+    columns: [
+      {title: 'Rack', width: 14, value: rack => rack.name, cell: rack => rack.name ? link(withFilter({rack: rack.name}), rack.name) : muted('Without a rack')},
+      {title: 'State', width: 24, descending: true, value: rack => rack.problems, cell: rack => countBadge({well: rack.nodes.length - rack.problems, total: rack.nodes.length})},
+      {title: 'Nodes', width: 8, descending: true, value: rack => rack.nodes.length, cell: rack => formatCount(rack.nodes.length)},
+      cpu, memory, {...pods, width: 22},
+    ],
+  }));
+}
+
+function nodesPanel({nodes = [], more}) {
+  const rows = matching(nodes).filter(node => passes('rack', node.rack) && passes('state', node.state) && (!route.problems || hasProblem(node)));
+  const tools = [valueFilter('rack', 'Rack', nodes.map(node => node.rack)), valueFilter('state', 'State', nodes.map(node => node.state)), filterCheckbox('problems', 'Problems only')];
+  return panel('nodes', 'Nodes', tools, table({
+    id: 'nodes', label: 'Nodes', rows, keyOf: node => node.name, sortBy: 'State', empty: nodes.length ? 'No nodes match.' : 'No nodes are known.',
+    columns: hostColumns(textColumn('Rack', 8, 'rack'), ...loadColumns()),
+  }), omitted(more));
+}
+
+function risksPanel(page) {
+  const {risks} = page.hosts;
+  return risks?.messages && panel('risks', 'Hosts that a replicated workload depends on', checked(page, risks.checked), html('div', {class: 'text'}, bullets(risks.messages)));
+}
+
+function hostsView(page) {
+  return [heading('Hosts'), notices(page), page.hosts
+    ? [peersPanel(page), racksPanel(matching(page.hosts.nodes)), nodesPanel(page.hosts), risksPanel(page)]
+    : missing(page, 'The state of the hosts')];
+}
