@@ -50,31 +50,39 @@ async function load(query, signal) {
 }
 
 // A view's extras are sections of other views. They are loaded when the view changes, and otherwise less often.
-async function loadExtras(task, answer) {
-  if (!answer.changed && task.extrasLoaded && elapsedSince(task.extrasLoaded) < EXTRAS_INTERVAL) return;
-  task.extrasLoaded = null;
-  const names = VIEWS[task.query.view].extras?.(answer.page) ?? [];
-  answer.extras = await Promise.all(names.map(async view => [view, (await load({view}, task.controller.signal)).page]));
-  task.extrasLoaded = clocks();
+async function loadExtras(task, {page, changed}) {
+  if (!changed && task.extrasLoaded && elapsedSince(task.extrasLoaded) < EXTRAS_INTERVAL) return;
+  async function loadSection(view) {
+    try {
+      const {[view]: section, gaps} = (await load({view}, task.controller.signal)).page;
+      return {sections: {[view]: section}, gaps};
+    } catch (error) {
+      return {gaps: [`The ${view} could not be loaded. ${capitalize(asFailure(error).message)}`]};
+    }
+  }
+  const {signal} = task.controller;
+  const extras = await Promise.all((VIEWS[task.query.view].extras?.(page) ?? []).map(loadSection));
+  signal.throwIfAborted();
+  Object.assign(task, {extras, extrasLoaded: clocks()});
 }
 
 async function keepUpdating(task) {
   const {signal} = task.controller;
-  let extras = [];
   while (!signal.aborted) {
     try {
       const answer = await load(task.query, signal);
-      answer.extras = extras;
+      answer.extras = task.extras;
       task.answered = true;
       lastFailure = null;
       render();
       await loadExtras(task, answer);
-      ({extras} = answer);
+      answer.extras = task.extras;
     } catch (error) {
       if (signal.aborted) return;
       lastFailure = asFailure(error);
+      render();
     }
-    render();
+    if (task.extras?.length) render();
     await pause(UPDATE_INTERVAL);
   }
 }
@@ -97,8 +105,8 @@ function followRoute() {
 }
 
 function withExtras({page, extras = []}) {
-  const gaps = [...new Set([page, ...extras.map(([, other]) => other)].flatMap(source => source.gaps ?? []))];
-  return {...page, ...Object.fromEntries(extras.map(([section, other]) => [section, other[section]])), gaps};
+  const gaps = [...new Set([page, ...extras].flatMap(source => source.gaps ?? []))];
+  return Object.assign({...page, gaps}, ...extras.map(extra => extra.sections));
 }
 
 // currentState returns the page of the open view, if there is one. If its data is not current, stale has the reason and
