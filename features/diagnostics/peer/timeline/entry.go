@@ -28,12 +28,20 @@ const (
 	KindAutomation  Kind = "automation"  // an API write by a ServiceAccount
 	KindCommand     Kind = "command"     // a request on the admin socket
 	KindCertificate Kind = "certificate" // a new client certificate of a user
+	KindExit        Kind = "exit"        // a failed exit of a container
+	KindEvent       Kind = "event"       // an Event of type Warning
+	KindDeletion    Kind = "deletion"    // the end of a pod
 )
 
 var kinds = []Kind{
 	KindElection, KindPeer, KindNode, KindFencing, KindEviction, KindOOM, KindUpgrade, KindRestore,
 	KindPower, KindAddress, KindClock, KindHealth, KindChange, KindAutomation, KindCommand, KindCertificate,
+	KindExit, KindEvent, KindDeletion,
 }
+
+// fromWorkloads reports whether applications can cause any number of entries of this kind. Namespaces share the space
+// of such a kind fairly.
+func (k Kind) fromWorkloads() bool { return k == KindExit || k == KindEvent || k == KindDeletion }
 
 // Entry is one occurrence. Its text may come from users.
 type Entry struct {
@@ -42,6 +50,14 @@ type Entry struct {
 	Kind    Kind      `json:"kind"`
 	Warning bool      `json:"warning,omitempty"`
 	Object  string    `json:"object,omitempty"`
+	// Namespace is set if the object is in a namespace. NamespaceUID tells it from others that had or will have its name,
+	// and is empty if the peer did not know it.
+	Namespace    string `json:"namespace,omitempty"`
+	NamespaceUID string `json:"namespaceUID,omitempty"`
+	// UID is that of the object, if it is known.
+	UID string `json:"uid,omitempty"`
+	// Workload is the owner of a pod, such as deployment/web.
+	Workload string `json:"workload,omitempty"`
 	// Message has any quoted text, such as an error, after its first ": ", so that a report can leave that out.
 	Message string `json:"message"`
 	User    string `json:"user,omitempty"`
@@ -82,6 +98,7 @@ const maxTextBytes = 1024
 func (e Entry) stamped() Entry {
 	e.Time, e.RateGroup = time.Now().UTC(), ""
 	e.Object, e.Message, e.User, e.Key = Truncate(e.Object), Truncate(redact.Patterns(e.Message)), Truncate(e.User), Truncate(e.Key)
+	e.UID, e.Workload = Truncate(e.UID), Truncate(e.Workload)
 	return e
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -28,13 +29,16 @@ type logFile struct {
 	path     string // relative to the state directory
 	maxBytes int64
 	sync     bool
+	// shared makes a rotation keep each namespace's share of the older entries.
+	shared bool
 }
 
 var sampleFile = logFile{path: FormatDir + "/samples.jsonl", maxBytes: 1 << 20}
 
 func entryFile(kind Kind) logFile {
-	// API writes can be frequent, and an fsync for them would compete with the Raft log.
-	return logFile{path: FormatDir + "/" + string(kind) + ".jsonl", maxBytes: maxEntryFileBytes, sync: kind != KindChange && kind != KindAutomation}
+	// An fsync for frequent entries would compete with the Raft log.
+	frequent := kind == KindChange || kind == KindAutomation || kind.fromWorkloads()
+	return logFile{path: FormatDir + "/" + string(kind) + ".jsonl", maxBytes: maxEntryFileBytes, sync: !frequent, shared: kind.fromWorkloads()}
 }
 
 // Append records an entry from a command, whether or not controld is running.
@@ -79,7 +83,7 @@ func (l logFile) append(stateDir string, lines []byte) error {
 		return err
 	}
 	if info, err := root.Stat(l.path); err == nil && info.Size()+int64(len(lines)) >= l.maxBytes {
-		if err := root.Rename(l.path, l.path+rotatedSuffix); err != nil {
+		if err := l.rotate(root); err != nil {
 			return err
 		}
 	}
@@ -95,6 +99,32 @@ func (l logFile) append(stateDir string, lines []byte) error {
 		return err
 	}
 	return f.Sync()
+}
+
+// rotate moves the file's lines to its predecessor.
+func (l logFile) rotate(root *os.Root) error {
+	rotated := l.path + rotatedSuffix
+	if !l.shared {
+		return root.Rename(l.path, rotated)
+	}
+	entries, _ := readValues[Entry](root.Name(), l) // What cannot be read must not stop the recording.
+	slices.Reverse(entries)
+	var lines bytes.Buffer
+	for _, e := range slices.Backward(fairShare(entries, int(l.maxBytes))) {
+		if err := json.NewEncoder(&lines).Encode(e); err != nil {
+			return err
+		}
+	}
+	if err := root.WriteFile(rotated+".new", lines.Bytes(), 0o600); err != nil {
+		return err
+	}
+	if err := inheritOwner(root, rotated+".new"); err != nil {
+		return err
+	}
+	if err := root.Rename(rotated+".new", rotated); err != nil {
+		return err
+	}
+	return root.Remove(l.path)
 }
 
 // appendLines starts on a new line even after a torn write, and removes what it wrote if the disk fills up.

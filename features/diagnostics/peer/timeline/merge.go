@@ -12,7 +12,8 @@ import (
 const healthMergeWindow = 4 * time.Minute
 
 // Merge combines the entries of several peers, given by peer name, with the newest first. Of an occurrence that was
-// recorded several times, it keeps the earliest entry. It keeps the newest 512 KiB of each kind.
+// recorded several times, it keeps the earliest entry. It keeps the newest 512 KiB of each kind, except that namespaces
+// get a fair share of the kinds that workloads cause.
 func Merge(byPeer map[string][]Entry) []Entry {
 	var all []Entry
 	for peer, entries := range byPeer {
@@ -23,14 +24,22 @@ func Merge(byPeer map[string][]Entry) []Entry {
 	}
 	slices.SortStableFunc(all, func(a, b Entry) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Peer, b.Peer)) })
 	var merged []Entry
-	size := map[Kind]int{}
+	size, shared := map[Kind]int{}, map[Kind][]Entry{}
 	for _, e := range slices.Backward(deduplicate(all)) {
 		e.Key = ""
+		if e.Kind.fromWorkloads() {
+			shared[e.Kind] = append(shared[e.Kind], e)
+			continue
+		}
 		encoded, err := json.Marshal(e)
 		if size[e.Kind] += len(encoded); err == nil && size[e.Kind] <= maxEntryFileBytes {
 			merged = append(merged, e)
 		}
 	}
+	for _, kind := range kinds {
+		merged = append(merged, fairShare(shared[kind], maxEntryFileBytes)...)
+	}
+	slices.SortStableFunc(merged, func(a, b Entry) int { return b.Time.Compare(a.Time) })
 	return merged
 }
 

@@ -28,6 +28,10 @@ type bucket struct {
 	warning bool // whether a dropped entry was a warning
 }
 
+func (b *bucket) summary() string {
+	return fmt.Sprintf("Further entries of this kind were counted but not recorded: %d", b.dropped)
+}
+
 // admit reports whether the entry may be recorded, and counts it otherwise.
 func (l rateLimits) admit(e Entry, queueFull bool) bool {
 	key := bucketKey{e.Kind, e.User, e.RateGroup}
@@ -52,8 +56,7 @@ func (l rateLimits) admit(e Entry, queueFull bool) bool {
 func (l rateLimits) summarize(enqueue func(Entry) bool) {
 	for key, b := range l {
 		if b.dropped > 0 {
-			message := fmt.Sprintf("Further entries of this kind were counted but not recorded: %d", b.dropped)
-			if enqueue(Entry{Kind: key.kind, User: key.user, Object: key.group, Warning: b.warning, Message: message}) {
+			if enqueue(Entry{Kind: key.kind, User: key.user, Object: key.group, Warning: b.warning, Message: b.summary()}) {
 				b.dropped, b.warning = 0, false
 			}
 		} else if b.tokens.Tokens() >= burstEntries {

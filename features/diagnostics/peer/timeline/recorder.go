@@ -24,6 +24,7 @@ type Recorder struct {
 
 	mu       sync.Mutex
 	limits   rateLimits
+	shared   workloadLimits
 	pending  map[Kind][]Entry
 	samples  []Sample
 	writeErr error
@@ -32,7 +33,7 @@ type Recorder struct {
 // NewRecorder starts a recorder. The caller must call Close once.
 func NewRecorder(stateDir string, log *slog.Logger) *Recorder {
 	r := &Recorder{
-		stateDir: stateDir, log: log, limits: rateLimits{}, pending: map[Kind][]Entry{},
+		stateDir: stateDir, log: log, limits: rateLimits{}, shared: newWorkloadLimits(), pending: map[Kind][]Entry{},
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	go r.run()
@@ -66,7 +67,11 @@ func (r *Recorder) Add(entries ...Entry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range entries {
-		if r.limits.admit(e, len(r.pending[e.Kind]) >= maxPendingPerKind) {
+		admit := r.limits.admit
+		if e.Kind.fromWorkloads() {
+			admit = r.shared.admit
+		}
+		if admit(e, len(r.pending[e.Kind]) >= maxPendingPerKind) {
 			r.enqueue(e)
 		}
 	}
@@ -144,6 +149,7 @@ func (r *Recorder) summarizeDropped() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.limits.summarize(r.enqueue)
+	r.shared.summarize(r.enqueue)
 }
 
 func (r *Recorder) flush() {
