@@ -56,6 +56,9 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 			"/tripod/v1/inspect/whatif-warnings", "/tripod/v1/inspect/report",
 		}}},
 	}, {
+		ObjectMeta: meta("tripod:console"), // The handler shows only what the user's other rights allow.
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/console"}}},
+	}, {
 		ObjectMeta: meta("tripod:namespaced-why"), // The handler requires the right to get the object.
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/namespaced-why"}}},
 	}, {
@@ -86,6 +89,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 	const csr = "system:certificates.k8s.io:certificatesigningrequests:"
 	return []rbacv1.ClusterRoleBinding{
 		binding("tripod:peer-bootstrapper", "tripod:peer-bootstrapper", GroupPeerBootstrappers),
+		binding("tripod:console", "tripod:console", "system:authenticated"),
 		binding("tripod:authorities-reader", "tripod:authorities-reader", "system:authenticated"),
 		binding("tripod:namespaced-why", "tripod:namespaced-why", "system:authenticated"),
 		binding("tripod:node-bootstrapper", "system:node-bootstrapper", "system:bootstrappers"),

@@ -223,3 +223,6 @@ func (c connection) disks(ctx context.Context) (all []cephapi.Disk, silent []int
 	_, silent, err = c.client().StoppedDisks(ctx)
 	return all, silent, err
 }
+
+// Status is the answer of `controld storage`. It runs several of Ceph's programs.
+func (m *Manager) Status(ctx context.Context) (cephapi.Status, error) { return m.status(ctx) }

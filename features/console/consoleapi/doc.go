@@ -37,5 +37,9 @@
 // # Conventions
 //
 // Empty lists and unknown values are omitted. Every list is bounded, and a field More counts what was left out; the
-// items with problems are kept first. A string is free text, and redacted, unless its field has the tag text:"constant".
+// items with problems are kept first.
+//
+// A field with the tag text:"quote" can quote another program, and one with text:"entry" can do so after its first ": ".
+// The console redacts those, and leaves them out while some secret values are unknown. A report also redacts every other
+// string, unless its field has the tag text:"constant".
 package consoleapi

@@ -85,7 +85,7 @@ type Prediction struct {
 
 // Impact is the effect of a host's failure on one object.
 type Impact struct {
-	Kind      string `json:"kind" text:"constant"`
+	Kind      string `json:"kind"`
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	// Outcome is Stops, Unknown, Interrupted or Survives.

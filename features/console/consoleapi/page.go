@@ -40,7 +40,7 @@ type Page struct {
 	// Site is nil for a team member, who sees only some namespaces.
 	Site *Site `json:"site,omitempty"`
 	// Gaps has a sentence for each part that could not be collected.
-	Gaps   []string `json:"gaps,omitempty"`
+	Gaps   []string `json:"gaps,omitempty" text:"entry"`
 	Denied []Denial `json:"denied,omitempty"`
 
 	Summary    Summary         `json:"summary,omitzero"`
@@ -151,7 +151,7 @@ type Entry struct {
 	Warning   bool      `json:"warning,omitempty"`
 	Namespace string    `json:"namespace,omitempty"`
 	Object    string    `json:"object,omitempty"`
-	Message   string    `json:"message"`
+	Message   string    `json:"message" text:"entry"`
 	User      string    `json:"user,omitempty"`
 	Peer      string    `json:"peer,omitempty"`
 }

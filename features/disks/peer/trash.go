@@ -29,39 +29,49 @@ import (
 
 const listTimeout = 20 * time.Second
 
-// Feature returns the routes.
-func Feature(local *feature.Peer, ceph diskprovisioner.Ceph) feature.Feature {
-	connect := func() (site, error) {
-		if local.Identity.Alone {
-			return site{}, errors.New("a test restore must not use the volumes of the production cluster")
-		}
-		client, err := local.API.Client()
-		if err != nil {
-			return site{}, err
-		}
-		return site{client: client, storage: diskprovisioner.WithCeph(diskprovisioner.Proxy(client.CoreV1().RESTClient()), ceph)}, nil
+// Trash reaches the deleted volumes on all nodes and on Ceph.
+type Trash struct {
+	*feature.Peer
+	Ceph diskprovisioner.Ceph
+}
+
+func (t Trash) connect() (site, error) {
+	if t.Identity.Alone {
+		return site{}, errors.New("a test restore must not use the volumes of the production cluster")
 	}
+	client, err := t.API.Client()
+	if err != nil {
+		return site{}, err
+	}
+	return site{client: client, storage: diskprovisioner.WithCeph(diskprovisioner.Proxy(client.CoreV1().RESTClient()), t.Ceph)}, nil
+}
+
+// List asks every node, and Ceph.
+func (t Trash) List(ctx context.Context, query trashapi.Query) (trashapi.Listing, error) {
+	s, err := t.connect()
+	if err != nil {
+		return trashapi.Listing{}, err
+	}
+	nodes, synced := t.SyncedNodes()
+	if !synced {
+		return trashapi.Listing{}, errors.New("this peer does not know the nodes yet: see `controld status`, and try again")
+	}
+	return s.list(ctx, nodes, query.Namespace), nil
+}
+
+// Feature returns the routes.
+func (t Trash) Feature() feature.Feature {
 	return feature.Feature{Routes: []hostapi.Handler{
-		hostapi.Handle(trashapi.ListRoute, func(ctx context.Context, query trashapi.Query) (trashapi.Listing, error) {
-			s, err := connect()
-			if err != nil {
-				return trashapi.Listing{}, err
-			}
-			nodes, synced := local.SyncedNodes()
-			if !synced {
-				return trashapi.Listing{}, errors.New("this peer does not know the nodes yet: see `controld status`, and try again")
-			}
-			return s.list(ctx, nodes, query.Namespace), nil
-		}),
+		hostapi.Handle(trashapi.ListRoute, t.List),
 		hostapi.Handle(trashapi.UndeleteRoute, func(ctx context.Context, request trashapi.UndeleteRequest) (*corev1.PersistentVolume, error) {
-			s, err := connect()
+			s, err := t.connect()
 			if err != nil {
 				return nil, err
 			}
 			return s.undelete(ctx, request)
 		}),
 		hostapi.Handle(trashapi.EraseRoute, hostapi.NoResponse(func(ctx context.Context, v trashapi.Volume) error {
-			s, err := connect()
+			s, err := t.connect()
 			if err != nil {
 				return err
 			}

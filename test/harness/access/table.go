@@ -71,6 +71,7 @@ var apiRoutes = map[string][]Route{
 		{"/api", authenticated(200), ""},
 		{"/tripod/v1/authorities", authenticated(200), ""},
 		{"/tripod/v1/supply/", authenticated(403), ""},
+		{"GET /tripod/v1/console", Statuses{401, 200, 200, 403, 200, 401, 200, 200}, "/tripod/v1/console?view=overview"},
 		{"GET /tripod/v1/inspect/why", admin(200), "/tripod/v1/inspect/why?kind=pod&namespace=shop&name=web"},
 		{"GET /tripod/v1/namespaced-why", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/tripod/v1/namespaced-why?kind=pod&namespace=shop&name=web"},
 		{"GET /tripod/v1/namespaced-why", admin(404), "/tripod/v1/namespaced-why?kind=pod&namespace=kube-system&name=missing"},

@@ -1,7 +1,8 @@
+// Package export gives the report and the support bundle their input, from a running or a stopped peer. It decrypts the
+// store to learn which values they must redact.
 package export
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -17,9 +18,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/diagnostics/hostdiagnostics"
-	"github.com/tripod-cluster/tripod/features/diagnostics/peer/report"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/features/diagnostics/redact"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -31,17 +32,21 @@ var peerEndpointsRoute = hostapi.Define[hostapi.None, []hostclient.Host](hostapi
 	Method: "GET", Path: "/v1/peer-endpoints", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
 })
 
-func (r Reporter) supportBundleRoutes() []hostapi.Handler {
-	return []hostapi.Handler{
+// Feature serves this peer's part of the support bundles that other processes create.
+func Feature(local *feature.Peer) feature.Feature {
+	return feature.Feature{Routes: []hostapi.Handler{
 		hostdiagnostics.NewHandler(hostdiagnostics.PeerRoute),
 		hostapi.Handle(peerEndpointsRoute, func(context.Context, hostapi.None) ([]hostclient.Host, error) {
-			return hostclient.Peers(r.Raft.Members(), r.Raft.ID(), r.Config.APIPort), nil
+			return hostclient.Peers(local.Raft.Members(), local.Raft.ID(), local.Config.APIPort), nil
 		}),
-	}
+	}}
 }
 
+// ReportFunc returns the redacted report of a peer whose store can be read with read.
+type ReportFunc func(ctx context.Context, read supportbundle.RangeFunc, nodes []*corev1.Node, redactor *redact.Redactor) ([]byte, error)
+
 // WriteSupportBundle writes a support bundle to w. It must run as root on a peer, whose controld may be stopped.
-func WriteSupportBundle(ctx context.Context, cfg peer.Config, w io.Writer, options supportbundle.Options) (supportbundle.Result, error) {
+func WriteSupportBundle(ctx context.Context, cfg peer.Config, w io.Writer, options supportbundle.Options, report ReportFunc) (supportbundle.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	id, _ := peer.ReadIdentity(cfg.StateDir) // A host whose init or join failed still has files to collect.
@@ -50,14 +55,6 @@ func WriteSupportBundle(ctx context.Context, cfg peer.Config, w io.Writer, optio
 		Config: cfg, SkipNodes: id.Alone, CollectLocal: hostdiagnostics.Collect,
 		Target: hostclient.New(pki.Dir(filepath.Join(cfg.StateDir, "pki"))).Target,
 		Origin: "from the running controld on " + self.Name,
-		Report: func(ctx context.Context, nodes []*corev1.Node, redactor *redact.Redactor) ([]byte, error) {
-			if page, err := reportFromDaemon(ctx); err == nil {
-				return page, nil
-			}
-			var page bytes.Buffer
-			err := writeOfflineReport(ctx, cfg, options.Version, nodes, &page, redactor.Text)
-			return page.Bytes(), err
-		},
 	}
 	fmt.Fprintln(options.Progress, "Reading this peer's store")
 	peers, read, err := openRunningStore(ctx)
@@ -70,7 +67,10 @@ func WriteSupportBundle(ctx context.Context, cfg peer.Config, w io.Writer, optio
 		read = func(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) { return nil, err }
 	}
 	sources.Peers = append([]hostclient.Host{self}, slices.DeleteFunc(peers, func(h hostclient.Host) bool { return h.Self })...)
-	sources.Objects = newObjectReader(ctx, cfg, read)
+	sources.Objects = NewObjectReader(ctx, cfg, read)
+	sources.Report = func(ctx context.Context, nodes []*corev1.Node, redactor *redact.Redactor) ([]byte, error) {
+		return report(ctx, read, nodes, redactor)
+	}
 	return supportbundle.Write(ctx, w, sources, options)
 }
 
@@ -96,17 +96,5 @@ func openStoppedStore(cfg peer.Config) ([]hostclient.Host, supportbundle.RangeFu
 	if err != nil {
 		return nil, nil, err
 	}
-	return hostclient.Peers(state.Members, state.ID, cfg.APIPort), rangeOver(state.Store), nil
-}
-
-// reportFromDaemon returns the report that the local daemon has created and redacted.
-func reportFromDaemon(ctx context.Context) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
-	defer cancel()
-	response, err := hostapi.Open(ctx, peer.NewAdmin(peer.AdminSocket), report.PageRoute, hostapi.None{})
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	return io.ReadAll(response.Body)
+	return hostclient.Peers(state.Members, state.ID, cfg.APIPort), RangeOver(state.Store), nil
 }

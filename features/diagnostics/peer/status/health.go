@@ -127,6 +127,7 @@ func (c *Collector) runDetailedChecks(ctx context.Context, s *peer.Status, start
 	warnings = append(warnings, s.DetailedWarnings(time.Now())...)
 	if s.Ready && ctx.Err() == nil {
 		warnings = c.Health.Update(detailedChecks, started, warnings)
+		c.lastComplete.Store(&started)
 	} else {
 		warnings = c.Health.WithSince(detailedChecks, started, warnings)
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,6 +37,8 @@ type Collector struct {
 	detailed    checkSchedule
 	loggedNames loggedNames
 	started     time.Time
+	// lastComplete is when the last run of the detailed checks that was recorded began.
+	lastComplete atomic.Pointer[time.Time]
 }
 
 // New returns a Collector. features is a function, because the list includes the Collector's own feature.
@@ -113,6 +116,11 @@ func (c *Collector) Status(ctx context.Context) peer.Status {
 
 // basicStatus returns the fields that peer.Status.BasicWarnings needs. It makes no API request.
 func (c *Collector) basicStatus(ctx context.Context) peer.Status {
+	return c.statusWith(ctx, c.features())
+}
+
+// statusWith returns the state of Raft and of the cached nodes, and the fields of the given features.
+func (c *Collector) statusWith(ctx context.Context, features feature.List) peer.Status {
 	starting := c.Readiness.Starting() // It is read first, because the start can end while the other peers are asked.
 	raft := c.Raft.Status(ctx)
 	waiting := c.Readiness.Waiting()
@@ -160,7 +168,7 @@ func (c *Collector) basicStatus(ctx context.Context) peer.Status {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Address, b.Address))
 	})
 	s.ClusterID = snapshot.ClusterName(c.Raft.ClusterID())
-	for _, f := range c.features() {
+	for _, f := range features {
 		if f.Status != nil {
 			f.Status(&s)
 		}

@@ -31,6 +31,8 @@ type ObjectReader struct {
 	Range RangeFunc
 	// Decrypt is called for each encrypted value, unless its provider has used up maxFailingDecryptTime.
 	Decrypt func(key string, stored []byte) ([]byte, error)
+	// MinRevision, if it is set, skips the values that were last written before it.
+	MinRevision int64
 
 	failures map[string]decryptFailures // by provider
 }
@@ -48,6 +50,7 @@ var errStop = errors.New("the iteration was stopped")
 // and returns the first such error.
 func (r *ObjectReader) eachValue(ctx context.Context, prefix string, visit func([]byte) error) (first error) {
 	request := &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(strings.TrimSuffix(prefix, "/") + "0"), Limit: pageSize, Serializable: true}
+	request.MinModRevision = r.MinRevision
 	for ctx.Err() == nil {
 		page, err := r.Range(ctx, request)
 		if err != nil {
@@ -76,15 +79,32 @@ func (r *ObjectReader) eachValue(ctx context.Context, prefix string, visit func(
 // eachObject is like eachValue for the objects under /registry/RESOURCE/. Custom resources are unstructured.
 func (r *ObjectReader) eachObject(ctx context.Context, resource string, visit func(runtime.Object) error) error {
 	return r.eachValue(ctx, "/registry/"+resource+"/", func(plain []byte) error {
-		object, _, err := scheme.Codecs.UniversalDeserializer().Decode(plain, nil, nil)
-		if runtime.IsNotRegisteredError(err) {
-			object, _, err = unstructured.UnstructuredJSONScheme.Decode(plain, nil, nil)
-		}
+		object, err := decodeObject(plain)
 		if err != nil {
-			return errors.New("the object cannot be decoded") // The decoder's message can quote the object.
+			return err
 		}
 		return visit(object)
 	})
+}
+
+// Decode returns the object that is stored under a key.
+func (r *ObjectReader) Decode(key string, stored []byte) (runtime.Object, error) {
+	plain, err := r.decrypt(key, stored)
+	if err != nil {
+		return nil, err
+	}
+	return decodeObject(plain)
+}
+
+func decodeObject(plain []byte) (runtime.Object, error) {
+	object, _, err := scheme.Codecs.UniversalDeserializer().Decode(plain, nil, nil)
+	if runtime.IsNotRegisteredError(err) {
+		object, _, err = unstructured.UnstructuredJSONScheme.Decode(plain, nil, nil)
+	}
+	if err != nil {
+		return nil, errors.New("the object cannot be decoded") // The decoder's message can quote the object.
+	}
+	return object, nil
 }
 
 func (r *ObjectReader) decrypt(key string, stored []byte) ([]byte, error) {

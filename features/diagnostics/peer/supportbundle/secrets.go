@@ -34,6 +34,11 @@ var publicWords = []string{"tripod", "controld", "containerd", "Pending", "Runni
 // values cannot be read, it returns a redactor with the others, together with an error.
 func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*redact.Redactor, error) {
 	redactor := redact.New()
+	return redactor, AddSecrets(ctx, redactor, objects, cfg)
+}
+
+// AddSecrets is like NewRedactor for an existing redactor. With ObjectReader.MinRevision, it brings one up to date.
+func AddSecrets(ctx context.Context, redactor *redact.Redactor, objects *ObjectReader, cfg peer.Config) error {
 	for _, name := range publicWords {
 		redactor.Allow(name)
 	}
@@ -61,7 +66,7 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 		})
 		firstErr = cmp.Or(firstErr, err)
 	}
-	return redactor, cmp.Or(firstErr, redactor.Err())
+	return cmp.Or(firstErr, redactor.Err())
 }
 
 func addCephKeys(ctx context.Context, redactor *redact.Redactor, objects *ObjectReader) error {

@@ -1,0 +1,74 @@
+package peer
+
+import (
+	"context"
+	"errors"
+
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/controlplane/hostclient"
+	"github.com/tripod-cluster/tripod/features/console/consoleapi"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
+)
+
+var errNotSynced = errors.New("this peer's API server has not loaded them yet")
+
+// Console serves the console and the report on a running peer.
+type Console struct {
+	local        *feature.Peer
+	sources      Sources
+	localHistory func() timeline.History
+}
+
+// New returns a Console. It starts nothing.
+func New(local *feature.Peer, sources Sources, localHistory func() timeline.History) *Console {
+	sources.operations = local.Operations.Status
+	sources.objects = export.LocalStore{Peer: local}.Objects
+	sources.nodes = func() ([]*corev1.Node, error) {
+		if nodes, synced := local.SyncedNodes(); synced {
+			return nodes, nil
+		}
+		return nil, errNotSynced
+	}
+	sources.pods = func(namespace string, selector labels.Selector) ([]*podtable.Row, error) {
+		if !local.API.Published() || !local.API.Informers().Core().V1().Pods().Informer().HasSynced() {
+			return nil, errNotSynced
+		}
+		return podtable.NewLister(local.API.Informers().Core().V1().Pods().Informer()).Pods(namespace).List(selector)
+	}
+	// These two serve only requests, which come through the API server. Its authorizer and admission use the same informers.
+	sources.namespaces = func() ([]*corev1.Namespace, error) {
+		return local.API.Informers().Core().V1().Namespaces().Lister().List(labels.Everything())
+	}
+	sources.roleBindings = func() ([]*rbacv1.RoleBinding, error) {
+		return local.API.Informers().Rbac().V1().RoleBindings().Lister().List(labels.Everything())
+	}
+	sources.history = func(ctx context.Context) (history, error) {
+		peers := hostclient.Peers(local.Raft.Members(), local.Raft.ID(), local.Config.APIPort)
+		return collectHistory(ctx, local.Hosts.Target, peers, local.Identity.Name, localHistory), nil
+	}
+	return &Console{local: local, sources: sources, localHistory: localHistory}
+}
+
+// Feature serves the console, the report, and this peer's timeline for those of the other peers.
+func (c *Console) Feature() feature.Feature {
+	s := newServer(c.sources)
+	s.redactor.addSecrets = export.LocalStore{Peer: c.local}.AddSecrets
+	s.apiURLs = func() (urls []string) {
+		for _, member := range c.local.Raft.Members() {
+			urls = append(urls, member.APIURLs...)
+		}
+		return urls
+	}
+	return feature.Feature{Routes: []hostapi.Handler{
+		hostapi.Handle(consoleapi.Route, s.answer),
+		hostapi.Handle(timelineRoute, func(context.Context, hostapi.None) (timeline.History, error) { return c.localHistory(), nil }),
+		hostapi.HandleRaw(reportRoute, c.serveReport),
+	}}
+}

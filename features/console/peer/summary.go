@@ -1,0 +1,154 @@
+package peer
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/features/console/consoleapi"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
+)
+
+const maxWarningsPerGroup = 200
+
+// causes are the problems that bring others with them, with the most fundamental first.
+var causes = []health.Code{health.PeerAddressMissing, health.QuorumLost, health.PeerUnreachable, health.NodeNotReady}
+
+// summarize gives the verdict. It is never "ok" if something could not be read.
+func (b *builder) summarize(warnings []health.Warning) {
+	warnings = slices.Clone(warnings)
+	health.Sort(warnings)
+	problems, s := health.Problems(warnings), &b.page.Summary
+	s.Problems = len(problems)
+	if b.page.Static || b.query.View == consoleapi.ViewOverview {
+		s.Warnings = groupWarnings(warnings)
+	}
+	found := slices.DeleteFunc(slices.Clone(problems), func(w health.Warning) bool { return w.Code == health.StatusIncomplete })
+	switch {
+	case len(found) > 0:
+		s.First = new(warningOf(firstToFix(found)))
+		s.Verdict, s.Headline = s.First.Severity, "Something needs attention"
+		if s.Verdict == consoleapi.LevelCritical {
+			s.Headline = "Something needs attention now"
+		}
+	case len(problems) > 0:
+		s.First = new(warningOf(problems[0]))
+		fallthrough
+	case len(b.page.Gaps) > 0, !b.state.Ready, slices.ContainsFunc(warnings, func(w health.Warning) bool { return w.Code == health.StatusIncomplete }):
+		s.Verdict, s.Headline = consoleapi.LevelUnknown, "Not everything could be checked"
+	case b.site:
+		s.Verdict, s.Headline = consoleapi.LevelOK, "No problems found"
+	case len(b.rights.namespaces) == 0:
+		s.Verdict, s.Headline = consoleapi.LevelUnknown, "You may not see any namespace"
+	default:
+		s.Verdict, s.Headline = consoleapi.LevelOK, "No problems found in what you may see"
+	}
+}
+
+// firstToFix returns the most fundamental of the most severe problems, which are sorted.
+func firstToFix(problems []health.Warning) health.Warning {
+	for _, code := range causes {
+		if i := slices.IndexFunc(problems, func(w health.Warning) bool { return w.Code == code && w.Severity == problems[0].Severity }); i >= 0 {
+			return problems[i]
+		}
+	}
+	return problems[0]
+}
+
+func warningOf(w health.Warning) consoleapi.Warning {
+	warning := consoleapi.Warning{
+		Code: string(w.Code), Severity: levelOf(w.Severity), Title: w.Title(), Host: w.Host, Subject: w.Subject,
+		Message: remote.OmitApplicationError(w.Message), Since: w.Since, NextStep: w.NextStep,
+	}
+	if title, ok := memberTitles[w.Code]; ok {
+		warning.Title = title
+	}
+	return warning
+}
+
+func groupWarnings(sorted []health.Warning) []consoleapi.WarningGroup {
+	var groups []consoleapi.WarningGroup
+	for i, w := range sorted {
+		if i == 0 || w.Code != sorted[i-1].Code || w.Severity != sorted[i-1].Severity {
+			groups = append(groups, consoleapi.WarningGroup{Title: warningOf(w).Title})
+		}
+		group := &groups[len(groups)-1]
+		if group.Total++; group.Total <= maxWarningsPerGroup {
+			group.Items = append(group.Items, warningOf(w))
+		}
+	}
+	return groups
+}
+
+// These codes exist only on a team member's page.
+const (
+	memberWorkload health.Code = "workload"
+	memberVolume   health.Code = "volume"
+)
+
+var memberTitles = map[health.Code]string{memberWorkload: "A workload is not well", memberVolume: "A volume needs attention"}
+
+// memberWarnings derives warnings from the objects that a team member may list. The site's own warnings can quote anything.
+func (b *builder) memberWarnings(ctx context.Context) (warnings []health.Warning) {
+	if !b.state.Ready {
+		b.addGap("The control plane is not serving, so this page may be outdated. Tell an administrator if that lasts.")
+	}
+	add := func(code health.Code, level consoleapi.Level, subject, message, nextStep string) {
+		if isProblem(level) {
+			warnings = append(warnings, health.Warning{Code: code, Severity: health.Severity(level), Subject: subject, Message: message, NextStep: nextStep})
+		}
+	}
+	for _, w := range b.visibleWorkloads(ctx) {
+		name := w.Namespace + "/" + w.Name
+		add(memberWorkload, w.Level, w.Kind+" "+name, w.Kind+" "+name+" is "+strings.ToLower(w.State), "Open it under Workloads to see why.")
+	}
+	for _, v := range b.visibleVolumes(ctx) {
+		name := v.Namespace + "/" + v.Name
+		add(memberVolume, v.Level, name, "PVC "+name+" "+v.problem, "Open Volumes, and run `kubectl describe pvc "+v.Name+" -n "+v.Namespace+"`.")
+	}
+	return warnings
+}
+
+// addCounts writes other fields of the summary than summarize does.
+func (b *builder) addCounts(ctx context.Context) {
+	s := &b.page.Summary
+	s.Workloads, s.Volumes = &consoleapi.Count{}, &consoleapi.Count{}
+	for _, w := range b.visibleWorkloads(ctx) {
+		count(s.Workloads, w.Level)
+	}
+	for _, v := range b.visibleVolumes(ctx) {
+		count(s.Volumes, v.Level)
+	}
+	if !b.site {
+		return
+	}
+	s.Peers = &consoleapi.Count{}
+	for _, p := range b.state.Peers {
+		count(s.Peers, b.peerRow(p).Level)
+	}
+	if nodes, err := b.nodes(); b.known("the nodes", err) {
+		s.Nodes = &consoleapi.Count{}
+		for _, node := range nodes {
+			_, level := nodeState(node)
+			count(s.Nodes, level)
+		}
+	}
+}
+
+func count(c *consoleapi.Count, level consoleapi.Level) {
+	if c.Total++; !isProblem(level) {
+		c.Well++
+	}
+}
+
+func (b *builder) addOperations(ctx context.Context) {
+	if b.Sources.operations == nil {
+		return
+	}
+	operations := b.operations.get(ctx, none{})
+	b.known("all operations", operations.err)
+	for _, o := range operations.value {
+		b.page.Operations = append(b.page.Operations, consoleapi.Operation{Kind: string(o.Kind), State: string(o.State), Progress: o.Progress, Cancel: o.Cancel})
+	}
+}
