@@ -85,7 +85,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.leader.Ledger = ledger
 	membership := newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord)
 	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, Ledger: ledger, RemovePeer: membership.Remove}
-	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
+	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer, Timeline: p.timeline.Recorder}
 	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
 
 	// `controld status` shows the leader's tasks in this order.
@@ -141,7 +141,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		predictor.Feature(),
 		reporter.Feature(),
 		remote.Server{
-			Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain,
+			Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain, DeletedPod: explainer.ExplainDeletedPodToMember,
 			Whatif: predictor.Report, Warnings: predictor.Warnings, Report: reporter.Page, Redactor: reporter.NewRedactor,
 		}.Feature(),
 		diagnosis.Doctor{Peer: local, Status: p.status.Status, Catalog: supply.Supply.Catalog}.Feature(),

@@ -21,6 +21,7 @@ func (p Program) WhyCommand() *cobra.Command {
 		Long: "Ask the object's controller, or the scheduler for a pod, what the object is\n" +
 			"waiting for. KIND is deployment, statefulset, job, pvc, service, namespace or\n" +
 			"pod. " + p.WhyHelp + "\n\n" +
+			"For a deleted pod, show its deletion, failed exits and warning events.\n" +
 			"With the KIND node, explain why a host is on, off or fenced.",
 		Example: p.examples(`  PROGRAM why deployment shop/web
   PROGRAM why pvc/data-db-0 -n shop
@@ -67,7 +68,11 @@ func printWhy(out io.Writer, w peer.Why) error {
 	if len(w.Explanation) > 0 {
 		var lines []string
 		for _, paragraph := range w.Explanation {
-			lines = append(lines, cli.Wrap(paragraph, cli.ScreenWidth)...)
+			if strings.HasPrefix(paragraph, "kubectl ") { // A command stays on one line, so that it can be copied.
+				lines = append(lines, "  "+paragraph)
+			} else {
+				lines = append(lines, cli.Wrap(paragraph, cli.ScreenWidth)...)
+			}
 		}
 		_, err := fmt.Fprintln(out, strings.Join(lines, "\n"))
 		return err

@@ -19,9 +19,13 @@ const omittedNote = " (details omitted; see kubectl describe)"
 // filteredWhy builds an answer from the query and from text on the allowlists. It passes on no error text.
 func (s Server) filteredWhy(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
 	full, err := s.Why(ctx, q)
+	// An error that comes from the leader has lost its type.
+	notFound := err != nil && strings.HasSuffix(err.Error(), fmt.Sprintf("%q not found", q.Name))
+	if _, resource := namespacedResource(q.Kind); resource == "pods" && s.DeletedPod != nil && (notFound || len(full.Explanation) > 0) {
+		return s.DeletedPod(ctx, q)
+	}
 	if err != nil {
-		// An error that comes from the leader has lost its type.
-		if strings.HasSuffix(err.Error(), fmt.Sprintf("%q not found", q.Name)) {
+		if notFound {
 			return peer.Why{}, hostapi.WithStatus(http.StatusNotFound, fmt.Errorf("%s %s/%s not found", q.Kind, q.Namespace, q.Name))
 		}
 		return peer.Why{}, errors.New("the control plane cannot explain this object now: try again, or ask an administrator")

@@ -20,12 +20,14 @@ import (
 
 // Server offers the read-only views of the admin socket to API users.
 type Server struct {
-	Client   func() (kubernetes.Interface, error)
-	Status   func(context.Context) peer.Status
-	Why      func(context.Context, peer.WhyQuery) (peer.Why, error)
-	Whatif   func(context.Context, report.Query) (report.Report, error)
-	Warnings func(context.Context, hostapi.None) (report.Warnings, error)
-	Report   func(context.Context) ([]byte, error)
+	Client func() (kubernetes.Interface, error)
+	Status func(context.Context) peer.Status
+	Why    func(context.Context, peer.WhyQuery) (peer.Why, error)
+	// DeletedPod explains a pod that does not exist, with only what its namespace's members may see. Its errors have a status.
+	DeletedPod func(context.Context, peer.WhyQuery) (peer.Why, error)
+	Whatif     func(context.Context, report.Query) (report.Report, error)
+	Warnings   func(context.Context, hostapi.None) (report.Warnings, error)
+	Report     func(context.Context) ([]byte, error)
 	// Redactor returns a redactor that knows all secret values, or an error.
 	Redactor func(context.Context) (*redact.Redactor, error)
 }

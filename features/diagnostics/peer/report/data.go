@@ -166,7 +166,7 @@ func (d *pageData) scrub(redact func(string) string) {
 	}
 	for i := range d.Entries {
 		e := &d.Entries[i]
-		apply(&e.Object, &e.Message, &e.User, &e.Peer)
+		apply(&e.Object, &e.Message, &e.User, &e.Peer, &e.Namespace, &e.Workload, &e.UID)
 	}
 	for i := range d.Backups {
 		apply(&d.Backups[i].Name)

@@ -107,7 +107,7 @@ func (l logFile) rotate(root *os.Root) error {
 	if !l.shared {
 		return root.Rename(l.path, rotated)
 	}
-	entries, _ := readValues[Entry](root.Name(), l) // What cannot be read must not stop the recording.
+	entries, _ := readValues[Entry](root.Name(), l, "") // What cannot be read must not stop the recording.
 	slices.Reverse(entries)
 	var lines bytes.Buffer
 	for _, e := range slices.Backward(fairShare(entries, int(l.maxBytes))) {
@@ -165,15 +165,16 @@ func inheritOwner(root *os.Root, paths ...string) error {
 func Read(stateDir string) History {
 	var h History
 	for _, kind := range kinds {
-		entries, problems := readValues[Entry](stateDir, entryFile(kind))
+		entries, problems := readValues[Entry](stateDir, entryFile(kind), "")
 		h.Entries, h.Problems = append(h.Entries, entries...), append(h.Problems, problems...)
 	}
-	samples, problems := readValues[Sample](stateDir, sampleFile)
+	samples, problems := readValues[Sample](stateDir, sampleFile, "")
 	h.Samples, h.Problems = newest(samples, maxSamples), append(h.Problems, problems...)
 	return h
 }
 
-func readValues[T any](stateDir string, file logFile) (values []T, problems []string) {
+// readValues decodes the lines that contain text.
+func readValues[T any](stateDir string, file logFile, text string) (values []T, problems []string) {
 	// The current file is read first, so that a concurrent rotation repeats lines instead of hiding them.
 	current, err := readFile(stateDir, file.path, file.maxBytes)
 	rotated, rotatedErr := readFile(stateDir, file.path+rotatedSuffix, file.maxBytes)
@@ -183,6 +184,9 @@ func readValues[T any](stateDir string, file logFile) (values []T, problems []st
 	damaged := 0
 	for _, content := range [][]byte{rotated, current} {
 		for line := range bytes.Lines(content) {
+			if !bytes.Contains(line, []byte(text)) {
+				continue
+			}
 			var value T
 			if json.Unmarshal(line, &value) == nil {
 				values = append(values, value)

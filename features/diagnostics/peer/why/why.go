@@ -7,6 +7,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
 	fencingpeer "github.com/tripod-cluster/tripod/features/fencing/peer"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -22,20 +23,31 @@ type Explainer struct {
 	Workload func(ctx context.Context, kind, namespace, name string) (peer.Why, error)
 	Power    *nodepower.Manager
 	Fencing  *fencingpeer.Manager
+	Timeline *timeline.Recorder
 }
 
 // Feature serves the operator and the other peers.
 func (e Explainer) Feature() feature.Feature {
-	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(peer.WhyRoute, e.Explain), hostapi.Handle(leaderWhyRoute, e.explainLocally)}}
+	return feature.Feature{Routes: []hostapi.Handler{
+		hostapi.Handle(peer.WhyRoute, e.Explain), hostapi.Handle(leaderWhyRoute, e.explainLocally), hostapi.Handle(podTimelineRoute, e.localPodTimeline),
+	}}
 }
 
 // Explain answers `controld why`. A follower forwards the question to the leader, where the controllers and the
-// scheduler run.
+// scheduler run. A deleted pod is explained from the timelines, which needs no leader.
 func (e Explainer) Explain(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
 	if isNodeKind(q.Kind) {
 		return e.explainNode(ctx, q.Name)
 	}
-	return feature.OnLeader(e.Peer, leaderWhyRoute, 15*time.Second, e.explainLocally)(ctx, q)
+	why, err := feature.OnLeader(e.Peer, leaderWhyRoute, 15*time.Second, e.explainLocally)(ctx, q)
+	if err == nil || !e.isMissingPod(ctx, q) {
+		return why, err
+	}
+	entries, gaps := e.podTimeline(ctx, q)
+	if why, found := describeDeletedPod(q, entries, gaps); found {
+		return why, nil
+	}
+	return why, nothingRecorded(q, gaps, err)
 }
 
 func (e Explainer) explainLocally(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {

@@ -33,9 +33,9 @@ func ChangeEntries(event *audit.Event) []timeline.Entry {
 	case ref.Namespace == "" || ref.Resource == "namespaces":
 		e.Object = strings.TrimSpace(ref.Resource + " " + ref.Name)
 	case ref.Name == "":
-		e.Object = ref.Resource + " in " + ref.Namespace
+		e.Object, e.Namespace = ref.Resource+" in "+ref.Namespace, ref.Namespace
 	default:
-		e.Object = ref.Resource + " " + ref.Namespace + "/" + ref.Name
+		e.Object, e.Namespace = ref.Resource+" "+ref.Namespace+"/"+ref.Name, ref.Namespace
 	}
 	if ref.Subresource != "" {
 		e.Message += " " + ref.Subresource

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/apis/audit"
 
 	"github.com/tripod-cluster/tripod/controlplane/feature"
@@ -38,9 +39,23 @@ func (t Timeline) Feature(upgrades *upgrade.Coordinator) feature.Feature {
 }
 
 // ObserveAudit records the user's change that an audit event describes.
-func (t Timeline) ObserveAudit(event *audit.Event) { t.Recorder.Add(ChangeEntries(event)...) }
+func (t Timeline) ObserveAudit(event *audit.Event) {
+	if entries := ChangeEntries(event); len(entries) > 0 {
+		t.record(&metav1.ObjectMeta{CreationTimestamp: metav1.Now()}, entries...)
+	}
+}
 
-// run records elections, restores, upgrades and samples until ctx ends.
+// record is the peer's RecordFunc.
+func (t Timeline) record(object metav1.Object, entries ...timeline.Entry) {
+	for i, e := range entries {
+		if e.Namespace != "" && t.API.Published() {
+			entries[i].NamespaceUID = namespaceUID(t.API.Informers().Core().V1().Namespaces().Lister(), e.Namespace, object)
+		}
+	}
+	t.Recorder.Add(entries...)
+}
+
+// run records elections, restores, upgrades, Events and samples until ctx ends.
 func (t Timeline) run(ctx context.Context, upgrades *upgrade.Coordinator) error {
 	watcher := PeerWatcher{Recorder: t.Recorder, Raft: t.Raft, Identity: t.Identity, Version: t.Version, StateDir: t.Config.StateDir, Log: t.Log}
 	sampler := Sampler{Recorder: t.Recorder, Peer: t.Identity.Name, APILatency: t.APILatency, Fsync: t.Raft.FsyncDurations()}
@@ -48,6 +63,7 @@ func (t Timeline) run(ctx context.Context, upgrades *upgrade.Coordinator) error 
 	wg.Go(func() { watcher.Run(ctx) })
 	wg.Go(func() { sampler.Run(ctx) })
 	if t.API.AwaitReady(ctx) == nil { // Before that, the store may be replaying old upgrades.
+		wg.Go(func() { EventWatcher{Store: t.Store, Client: t.API.Client, Record: t.record, Log: t.Log}.Run(ctx) })
 		RecordUpgrades(ctx, t.Recorder, upgrades)
 	}
 	wg.Wait()
@@ -57,7 +73,7 @@ func (t Timeline) run(ctx context.Context, upgrades *upgrade.Coordinator) error 
 func (t Timeline) recordNodesAndPods(_ context.Context, api feature.APIServer) error {
 	core := api.Informers().Core().V1()
 	_, nodesErr := core.Nodes().Informer().AddEventHandler(NodeHandler(t.Recorder))
-	_, podsErr := podtable.Rows(core.Pods().Informer()).AddEventHandler(PodHandler(t.Recorder))
+	_, podsErr := podtable.Rows(core.Pods().Informer()).AddEventHandler(PodHandler(t.record))
 	return errors.Join(nodesErr, podsErr)
 }
 

@@ -70,16 +70,30 @@ func nodeEntries(before, after *corev1.Node) []timeline.Entry {
 	return entries
 }
 
-// PodHandler records evictions and OOM kills. It needs an informer of rows.
-func PodHandler(recorder *timeline.Recorder) cache.ResourceEventHandler {
+// PodHandler records evictions, OOM kills, failed exits and deletions. It needs an informer of rows.
+func PodHandler(record RecordFunc) cache.ResourceEventHandler {
 	return cache.ResourceEventHandlerFuncs{
-		UpdateFunc: func(before, after any) { recorder.Add(rowEntries(before.(*podtable.Row), after.(*podtable.Row))...) },
+		UpdateFunc: func(before, after any) {
+			old, pod := before.(*podtable.Row), after.(*podtable.Row)
+			if old.UID != pod.UID { // The informer has listed again, and missed a deletion.
+				record(old, deletionEntry(old))
+			}
+			record(pod, rowEntries(old, pod)...)
+		},
+		DeleteFunc: func(object any) {
+			if tombstone, ok := object.(cache.DeletedFinalStateUnknown); ok {
+				object = tombstone.Obj
+			}
+			if pod, ok := object.(*podtable.Row); ok {
+				record(pod, deletionEntry(pod))
+			}
+		},
 	}
 }
 
 // rowEntries runs for every pod update, and decodes the pods only if there may be something to record.
 func rowEntries(before, after *podtable.Row) []timeline.Entry {
-	if reason, _ := evictionReason(after.Template); reason == "" && !after.MayContain(oomReason) {
+	if reason, _ := evictionReason(after.Template); reason == "" && !mayHaveNewExit(before, after) {
 		return nil
 	}
 	return podEntries(before.Pod(), after.Pod())
@@ -88,7 +102,7 @@ func rowEntries(before, after *podtable.Row) []timeline.Entry {
 func podEntries(before, after *corev1.Pod) []timeline.Entry {
 	var entries []timeline.Entry
 	add := func(kind timeline.Kind, warning bool, key, message string) {
-		entries = append(entries, timeline.Entry{Kind: kind, Warning: warning, Object: "pod " + after.Namespace + "/" + after.Name, Message: message, Key: string(after.UID) + key})
+		entries = append(entries, podEntry(after, kind, warning, key, message))
 	}
 	if reason, detail := evictionReason(after); reason != "" {
 		if earlier, _ := evictionReason(before); earlier == "" {
@@ -102,7 +116,7 @@ func podEntries(before, after *corev1.Pod) []timeline.Entry {
 			add(timeline.KindOOM, true, fmt.Sprintf("/%s/%d", kill.container, kill.finished), message+describeMemoryLimit(after, kill.container))
 		}
 	}
-	return entries
+	return append(entries, exitEntries(before, after)...)
 }
 
 func evictionReason(pod *corev1.Pod) (reason, detail string) {
