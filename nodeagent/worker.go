@@ -60,6 +60,7 @@ type worker struct {
 	outcome       *podOutcome // nil until the pod has finished on this node
 	outcomeErr    error       // from the last attempt to save outcome
 	times         pods.Timeline
+	exits         exitLog
 	limits        cgroups.Limits // of the pod's cgroup, once it is prepared
 	checkpointed  **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update
 	checkpointErr error          // from the last attempt to save checkpointed
@@ -90,7 +91,7 @@ func newWorker(deps *workerDeps, ref cri.Ref) *worker {
 			Stopping: map[string]time.Time{}, Hooked: map[string]bool{}, Restarting: map[string]bool{}, Refusals: map[string]pods.Hold{}, Holds: map[string]pods.Hold{}, Crashes: map[string]pods.Crash{},
 		},
 		images: map[string]*runtimeapi.Image{}, failures: map[pods.Kind]int{}, born: time.Now(), backoffTold: map[string]time.Time{}, warnings: map[string]recordedWarning{},
-		failedKillSteps: map[string]bool{},
+		failedKillSteps: map[string]bool{}, exits: exitLog{since: time.Now()},
 	}
 	if deps.shuttingDown() {
 		w.known.Pause = &pods.Stop{Since: time.Now(), Grace: minStopGrace}
@@ -325,6 +326,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		w.deps.network.markOutdatedSandboxesNotReady(in.Sandboxes)
 		retireDisconnectedSandboxes(in.Pod, in.Sandboxes)
 		w.lock(func() { w.runs = in.Live() })
+		w.exits.logNew(w.log, in.Containers)
 		in.Now = time.Now() // A container may have started or exited during the observation.
 		w.times.Date(&in.Observed, in.Now)
 		var change status.Resize

@@ -132,6 +132,12 @@ var (
 		NextStep: "Run `controld dns`, and upgrade the hosts or remove the entry that the message names.",
 		Page:     "networking/dns.md#check-the-settings",
 	})
+	LogForwardingFailing = define(Definition{
+		Code: "log-forwarding-failing", Severity: SeverityWarning,
+		Title:    "A node cannot forward container logs to the syslog server",
+		NextStep: "Check that the server in `containerLogSyslog` runs, and that the node reaches it. The node then sends the lines that its log files still have.",
+		Page:     "operate/log-forwarding.md#if-the-server-is-down",
+	})
 	NodeSettingsRefused = define(Definition{
 		Code: "node-settings-refused", Severity: SeverityWarning,
 		Title:    "A node has refused or taken back a setting of the site",

@@ -281,7 +281,7 @@ func removeCgroups(root string) error {
 
 // ownState are the names in the state directory that noded makes, but for the image
 // archives: those are the operator's. packaging/deb/noded.postrm has them too.
-var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "security.json", "dns.json", "dns-settings.json", "site-settings.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "device-plugins.json", "imported-images.json", "pulled-images.json", "fencing", "backup-hooks", "backup-tmp", "pods", nodeagent.OutcomesDir, server.Checkpoints, dra.Folder, pools.Record}
+var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "security.json", "dns.json", "dns-settings.json", "site-settings.json", "log-forwarding.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "device-plugins.json", "imported-images.json", "pulled-images.json", "fencing", "backup-hooks", "backup-tmp", "pods", nodeagent.OutcomesDir, server.Checkpoints, dra.Folder, pools.Record}
 
 // removeState removes what noded made in the state directory, and returns the names
 // of what else is there: stateDir may be a directory with other things in it.

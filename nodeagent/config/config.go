@@ -116,6 +116,11 @@ type Config struct {
 	HealthPort int    `json:"healthPort"` // on 127.0.0.1
 	LogLevel   string `json:"logLevel"`   // debug, info, warn, error
 
+	// ContainerLogSyslog is the URL of the server to which container logs are forwarded, or empty.
+	ContainerLogSyslog string `json:"containerLogSyslog"`
+	// ContainerLogSyslogCA has the PEM certificates that verify that server. If it is empty, the host's CAs do.
+	ContainerLogSyslogCA string `json:"containerLogSyslogCA"`
+
 	// EnableSystemLogHandler serves /var/log at /logs/, like the kubelet setting of that name.
 	EnableSystemLogHandler bool `json:"enableSystemLogHandler"`
 
@@ -330,6 +335,9 @@ func (c Config) validate() error {
 		bad("network.cniBinDirs", "name at least one directory")
 	}
 	c.validatePaths(bad)
+	if _, _, err := c.LogForwarding(); err != nil {
+		errs = append(errs, err)
+	}
 	c.Storage.validate(bad)
 	c.Fencing.validate(bad, port)
 	oneOf("network.policies", c.Network.Policies, "auto", "none")
@@ -427,6 +435,8 @@ func (c Config) TaintList() ([]v1.Taint, error) {
 // running noded does not take up by reloading.
 func NeedRestart(old, new Config) []string {
 	old.Proxy, old.LogLevel = new.Proxy, new.LogLevel // these are taken up
+
+	old.ContainerLogSyslog, old.ContainerLogSyslogCA = new.ContainerLogSyslog, new.ContainerLogSyslogCA
 
 	old.Fencing = new.Fencing // Only noded-fencing.service reads these keys.
 	return Changed(old, new)

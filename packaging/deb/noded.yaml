@@ -68,6 +68,12 @@
 #containerLogMaxSize: 10Mi
 #containerLogMaxFiles: 5
 
+# The syslog server to which container logs are forwarded, as udp://HOST, tcp://HOST or
+# tls://HOST with an optional port, and the PEM certificates that verify a tls:// server
+# instead of the host's CAs. A reload applies both.
+#containerLogSyslog: ""
+#containerLogSyslogCA: ""
+
 # Containers without a seccomp profile get the runtime's default one. This is always on
 # in a cluster with the CIS profile.
 #seccompDefault: false

@@ -12,6 +12,7 @@ type configuration struct {
 	logLevel         slog.LevelVar
 	reloaded         chan struct{} // tells serveProxyPorts that cfg has changed
 	proxyModeChanged chan struct{} // tells the watch of Services that proxy.mode has changed
+	syslogReloaded   chan struct{} // tells the forwarder of container logs that cfg has changed
 
 	mu  sync.Mutex
 	cfg config.Config
@@ -23,7 +24,8 @@ func (c *configuration) current() config.Config {
 	return c.cfg
 }
 
-// storeReloadedSettings stores the reloaded proxy settings and log level. All other settings keep their running values.
+// storeReloadedSettings stores the reloaded proxy settings, log level and syslog server. All other settings keep their
+// running values.
 func (c *configuration) storeReloadedSettings(next config.Config) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,6 +36,11 @@ func (c *configuration) storeReloadedSettings(next config.Config) {
 		}
 	}
 	c.cfg.Proxy, c.cfg.LogLevel = next.Proxy, next.LogLevel
+	c.cfg.ContainerLogSyslog, c.cfg.ContainerLogSyslogCA = next.ContainerLogSyslog, next.ContainerLogSyslogCA
+	select {
+	case c.syslogReloaded <- struct{}{}:
+	default:
+	}
 	select {
 	case c.reloaded <- struct{}{}:
 	default:

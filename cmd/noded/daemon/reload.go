@@ -54,11 +54,12 @@ func (r *reloader) run(ctx context.Context) {
 func (r *reloader) isEdited() bool {
 	next, err := r.node.LoadConfig()
 	current := r.node.Config()
-	return err == nil && (next.LogLevel != current.LogLevel || !sameProxyConfig(current.Proxy, next.Proxy))
+	return err == nil && (next.LogLevel != current.LogLevel || !sameProxyConfig(current.Proxy, next.Proxy) ||
+		next.ContainerLogSyslog != current.ContainerLogSyslog || next.ContainerLogSyslogCA != current.ContainerLogSyslogCA)
 }
 
-// reload applies the settings that can change at runtime: the log level and the proxy settings. After an error, nothing
-// has changed.
+// reload applies the settings that can change at runtime: the log level, the syslog server and the proxy settings. After
+// an error, nothing has changed.
 func (r *reloader) reload(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -53,7 +53,7 @@ import (
 // Run runs the node daemon until ctx is cancelled or a component fails. Containers keep running afterwards. load
 // rereads noded.yaml, of which file is the content.
 func Run(ctx context.Context, file config.Config, load func() (config.Config, error)) error {
-	settings := &configuration{reloaded: make(chan struct{}, 1), proxyModeChanged: make(chan struct{}, 1)}
+	settings := &configuration{reloaded: make(chan struct{}, 1), proxyModeChanged: make(chan struct{}, 1), syslogReloaded: make(chan struct{}, 1)}
 	log := journal.New(&settings.logLevel)
 	site, cfg, err := siteconfignode.Start(file, load, func(c config.Config) error { return checkSiteSettings(c, nil) }, log)
 	if err != nil {

@@ -55,6 +55,10 @@ type Settings struct {
 	ContainerLogMaxSize *config.Value `json:"containerLogMaxSize,omitzero"`
 	// ContainerLogMaxFiles is the number of log files per container, including the current one.
 	ContainerLogMaxFiles *int `json:"containerLogMaxFiles,omitzero"`
+	// ContainerLogSyslog is the syslog server to which container logs are forwarded, as udp://HOST, tcp://HOST or tls://HOST with an optional port.
+	ContainerLogSyslog *string `json:"containerLogSyslog,omitzero"`
+	// ContainerLogSyslogCA has the PEM certificates that verify a tls:// server instead of the host's CAs.
+	ContainerLogSyslogCA *string `json:"containerLogSyslogCA,omitzero"`
 	// ShutdownGracePeriod is how long a host shutdown waits for pods to terminate.
 	ShutdownGracePeriod *config.Value `json:"shutdownGracePeriod,omitzero"`
 	// RememberPods says which pods start after a reboot while no peer is reachable: none, withoutSecrets or all.

@@ -29,9 +29,9 @@ func TestDescribeDeletedPod_OnlyTheLastPodOfTheName(t *testing.T) {
 		podEntry(1, timeline.KindExit, "old", "Old exit"), podEntry(2, timeline.KindDeletion, "old", "The pod was deleted from a"), changeEntry(3, "pods shop/db-0", "bob", "Deleted"),
 		podEntry(10, timeline.KindExit, "new", "First exit"), podEntry(11, timeline.KindEvent, "new", "Warning event BackOff"),
 		podEntry(20, timeline.KindExit, "new", "Second exit"), podEntry(21, timeline.KindEvent, "new", "Warning event BackOff"),
-		changeEntry(30, "pods shop/db-0", "ann\x1b", "Deleted"), deletion, podEntry(50, timeline.KindEvent, "old", "Late event"))
+		changeEntry(30, "pods shop/db-0", "ann\x1bx", "Deleted"), deletion, podEntry(50, timeline.KindEvent, "old", "Late event"))
 	const want = `Pod shop/db-0 no longer exists. It belonged to statefulset/db.
-1970-01-01T00:00:30Z Its deletion was requested by ann .
+1970-01-01T00:00:30Z Its deletion was requested by ann x.
 1970-01-01T00:00:40Z The pod was deleted from b.
 Its last failed exits:
 1970-01-01T00:00:10Z First exit.

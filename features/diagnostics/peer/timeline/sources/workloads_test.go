@@ -114,7 +114,7 @@ func TestEventWatcher_RecordsWarningsWithoutFreeText(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		var got []timeline.Entry
-		objects := store.New()
+		objects := store.New(store.Options{})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go EventWatcher{
@@ -126,8 +126,7 @@ func TestEventWatcher_RecordsWarningsWithoutFreeText(t *testing.T) {
 		}.Run(ctx)
 		synctest.Wait()
 		put := func(value []byte) {
-			_, err := objects.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(eventsStart + "ns/e"), Value: value}})
-			must(t, err)
+			must(t, objects.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(eventsStart + "ns/e"), Value: value}}).Err)
 		}
 		for _, e := range []*corev1.Event{event("Normal", "Started", "ns"), event("Warning", "Unhealthy", "ns"), event("Warning", "Forged", "bank"), event("Warning", "free \x1b text", "ns")} {
 			value, err := runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), e)
