@@ -44,6 +44,9 @@ type Definition struct {
 	Page string
 	// OnDemand is set if only a command makes the check, so that no alert can be based on it.
 	OnDemand bool
+	// Tenant is set if the problem lies within one namespace. It is reported and notified, but the site counts as healthy.
+	// Its message has only names and numbers, and quotes no program.
+	Tenant bool
 	// Alert names the alert rule on another metric that covers this warning. If it is empty, a rule is generated.
 	Alert string
 }

@@ -70,9 +70,17 @@ func Sort(warnings []Warning) {
 	})
 }
 
-// Problems returns the warnings that change an exit code, which are all except those of SeverityInfo.
+// Problems returns the warnings that someone should act on, which are all except those of SeverityInfo.
 func Problems(warnings []Warning) []Warning {
 	return slices.DeleteFunc(slices.Clone(warnings), func(w Warning) bool { return w.Severity == SeverityInfo })
+}
+
+// IsTenant reports whether the problem lies within one namespace, as Definition.Tenant describes.
+func (w Warning) IsTenant() bool { return catalog[w.Code].Tenant }
+
+// SiteProblems returns the problems that change the exit code of a status, which are all except those of tenants.
+func SiteProblems(warnings []Warning) []Warning {
+	return slices.DeleteFunc(Problems(warnings), Warning.IsTenant)
 }
 
 // Advice returns the warnings that Problems leaves out.

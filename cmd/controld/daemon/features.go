@@ -38,6 +38,7 @@ import (
 	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
 	timesyncpeer "github.com/tripod-cluster/tripod/features/timesync/peer"
 	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
+	usagepeer "github.com/tripod-cluster/tripod/features/usage/peer"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
 	"github.com/tripod-cluster/tripod/scheduling/simulation"
 )
@@ -61,6 +62,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
 	applications := &applicationspeer.Manager{Peer: local, Secrets: secrets, Server: p.api}
 	storage := cephpeer.New(local, secrets)
+	usageSource := usagepeer.New(local)
 	hostPower := nodepower.New(local, storage)
 	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
 	fencer := newFencing(local, hostPower, sitePower)
@@ -108,6 +110,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		restores.Feature(),
 		storage.Feature(),
 		diskspeer.Feature(local, storage.Provisioner),
+		usageSource.Feature(),
 		p.version.Feature(),
 		timeService.Feature(), // Its node settings depend on those of p.certs.
 		p.status.Feature(),
