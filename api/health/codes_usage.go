@@ -26,7 +26,7 @@ var (
 	WorkloadFailing = define(Definition{
 		Code: "workload-failing", Severity: SeverityWarning, Tenant: true,
 		Title:    "A workload stays unavailable or keeps crashing",
-		NextStep: "Run `kubectl tripod why KIND/NAME -n NAMESPACE`.",
+		NextStep: "Run `kubectl tripod why KIND NAMESPACE/NAME`.",
 		Page:     "operate/monitoring.md#volumes-pools-and-workloads",
 	})
 )

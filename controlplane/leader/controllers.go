@@ -36,7 +36,7 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 		return err
 	}
 	r.mu.Lock()
-	t.controllerManager, t.scheduler = m, s.scheduler
+	t.controllerManager, t.scheduler, t.caches = m, s.scheduler, s.informers
 	r.mu.Unlock()
 	ready()
 	s.run("controllers", m.Run)

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"k8s.io/client-go/informers"
+
 	"github.com/tripod-cluster/tripod/api/auth/credentials"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/restoreclaim"
@@ -82,6 +84,7 @@ type Term struct {
 	// These are guarded by runner.mu.
 	controllerManager *controllers.Manager
 	scheduler         *scheduling.Scheduler
+	caches            informers.SharedInformerFactory
 }
 
 // createTasks creates the tasks of the term. A restore drill has none, because it must not act on production's objects.

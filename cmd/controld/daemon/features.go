@@ -75,6 +75,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	storage.Changes.UpgradePlan = upgrades.Upgrades.PlanVersion
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
 	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
+	usageSource.LeaderCaches, usageSource.CephSpace, storage.TimeLeft = p.leader.Caches, storage.Space, usageSource.CephTimeLeft
 	p.status = status.New(local, all, p.leader.Status)
 	p.security.Connect(hardeningDependencies(local, o.Options, p.certs, applications))
 	upgrades.Upgrades.ApplySecurityDefaults = p.security.FinishUpgrade

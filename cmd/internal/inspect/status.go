@@ -25,7 +25,8 @@ func (p Program) StatusCommand() *cobra.Command {
 		Long: `Show the peers, leader, nodes and snapshots as this peer sees them, and report
 each problem with its code, severity, start time and next step. Also warn,
 without changing the exit code, if the loss of one host would stop something
-that has more than one replica.
+that has more than one replica, if a PVC is running out of space, or if a
+workload stays unavailable or keeps crashing.
 
 Exit codes:
   0  the cluster is healthy
@@ -53,7 +54,7 @@ Exit codes:
 
 // StatusError returns the problems in st with the exit code for them, or nil if there are none.
 func StatusError(st peer.Status) error {
-	problems := health.Problems(st.Health)
+	problems := health.SiteProblems(st.Health)
 	if st.Ready && len(problems) == 0 {
 		return nil
 	}
@@ -141,5 +142,18 @@ func PrintStatus(out io.Writer, st peer.Status) error {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", n.Name, n.Address, n.Ready, strings.Join(reasons, ", "))
 	}
-	return t.Flush()
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	return printTenantWarnings(out, st.Health)
+}
+
+// printTenantWarnings comes last, so that a long list of nodes does not hide them.
+func printTenantWarnings(out io.Writer, warnings []health.Warning) error {
+	ofTenants := slices.DeleteFunc(slices.Clone(warnings), func(w health.Warning) bool { return !w.IsTenant() })
+	if len(ofTenants) == 0 {
+		return nil
+	}
+	_, err := fmt.Fprint(out, "\n", health.Format("warning: ", ofTenants))
+	return err
 }

@@ -15,6 +15,7 @@ import (
 	sitednsnode "github.com/tripod-cluster/tripod/features/sitedns/node"
 	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	upgradenode "github.com/tripod-cluster/tripod/features/upgrade/node"
+	usagenode "github.com/tripod-cluster/tripod/features/usage/node"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
 
@@ -25,6 +26,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 	checker.prober = d.newProber(checker)
 	hardener := &hardening.Manager{Node: n, Active: d.security, ProbeSourceChecks: d.podNetwork.ProbeSourceChecks}
 	reload := &reloader{node: n, onSignal: d.site.Retry, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads, started: checker.startReported}
+	usage := &usagenode.Reporter{Node: n.Name, HostUsage: d.agent.HostUsage, Claims: d.agent.ClaimUsage, Pools: d.storage.driver.Pools, Warnings: checker.tracker.Active}
 	list = feature.List{
 		sitednsnode.Feature(n, d.dns, d.networks.Active),
 		d.standbyFeature(),
@@ -46,6 +48,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.ceph.Feature(),
 		daemons.Feature(n),
 		d.backupFeature(),
+		usage.Feature(),
 		diagnosticsnode.Feature(checker.prober),
 		d.serviceProxyFeature(),
 		d.loadBalancers.feature(),

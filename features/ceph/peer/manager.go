@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/secretstore"
+	"github.com/tripod-cluster/tripod/features/usage"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -26,7 +27,10 @@ type Manager struct {
 	Changes ChangeStore
 	// Provisioner serves the provisioner while this peer leads.
 	Provisioner *Provisioner
+	// TimeLeft, if it is set, returns the forecast for Space, and whether that is reason for a warning.
+	TimeLeft func() (left string, low bool)
 
+	lastSpace    atomic.Pointer[usage.Space]
 	lastWarnings atomic.Pointer[[]health.Warning]
 	// monitorsAnswered is what the last health check found. Only monitorHealth uses it.
 	monitorsAnswered bool

@@ -147,7 +147,13 @@ func (m *Manager) checkHealth(ctx context.Context) []health.Warning {
 	m.monitorsAnswered = o.monitors.majorityAnswers()
 	warnings := append(warningsOf(c, o), movedMonitors(c, o.status.Quorum, m.API.CachedNodes())...)
 	if !o.isVerified() {
+		m.lastSpace.Store(nil)
 		return warnings
+	}
+	m.lastSpace.Store(usableSpace(o.status.Usage.Used, o.status.Usage.Total))
+	if m.TimeLeft != nil {
+		left, low := m.TimeLeft()
+		warnings = withTimeLeft(warnings, left, low)
 	}
 	if c.SetUpByTripod {
 		m.repairManager(ctx, c, o.status)

@@ -63,7 +63,7 @@ func resetState(c peer.Config, out io.Writer) error {
 			return fmt.Errorf("move the applications aside: %w", err)
 		}
 	}
-	for _, d := range []string{"raft", "pki", siteconfig.Dir(""), "tmp", "backup-tmp", "timeline", "poweroff.json", "power-on.json", sitebackup.RestoredHostsDir, sitebackup.RestoredApplicationsDir, "applications", security.FileName, clusterversion.FileName, admincredential.FileName, readdresspeer.StateFile, readdresspeer.PendingEditsFile} {
+	for _, d := range []string{"raft", "pki", siteconfig.Dir(""), "tmp", "backup-tmp", "timeline", "usage", "poweroff.json", "power-on.json", sitebackup.RestoredHostsDir, sitebackup.RestoredApplicationsDir, "applications", security.FileName, clusterversion.FileName, admincredential.FileName, readdresspeer.StateFile, readdresspeer.PendingEditsFile} {
 		p := filepath.Join(c.StateDir, d)
 		if err := os.RemoveAll(p); err != nil {
 			return fmt.Errorf("remove %s: %w", p, err)

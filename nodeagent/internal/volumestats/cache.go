@@ -25,6 +25,7 @@ const (
 	RefreshInterval = 10 * time.Second
 
 	measureIntervalWithoutSizeLimit = time.Minute      // between measurements of a volume without a size limit
+	measureIntervalOfClaim          = 25 * time.Second // shorter, because the warning about a full PVC waits for it
 	pauseToMeasureTimeRatio         = 10               // the pause after a measurement is at least this multiple of its duration
 	measureTimeout                  = 30 * time.Second // for a storage server to report the usage
 	maxConcurrentMeasurements       = 4                // measurements in progress
@@ -124,6 +125,9 @@ func (c *Cache) Refresh(ctx context.Context, wg *sync.WaitGroup) {
 					c.log.Debug("cannot measure volume usage", "pod", p.Namespace+"/"+p.Name, "volume", v.Name, "err", err)
 				}
 				pause := measureIntervalWithoutSizeLimit
+				if v.PersistentVolumeClaim != nil || v.Ephemeral != nil {
+					pause = measureIntervalOfClaim
+				}
 				_, limited := eviction.SizeLimit(v)
 				if limited || err != nil && !errors.Is(err, volumes.ErrNotMeasured) { // The volume may not be mounted yet.
 					pause = RefreshInterval

@@ -60,7 +60,7 @@ func freeTexts(s *peer.Status) []*string {
 	}
 	addAll(s.Problems)
 	for i, w := range s.Health {
-		if w.Severity != health.SeverityInfo {
+		if w.Severity != health.SeverityInfo && !w.IsTenant() {
 			texts = append(texts, &s.Health[i].Message)
 		}
 	}

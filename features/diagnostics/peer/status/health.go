@@ -89,7 +89,7 @@ func (c *Collector) runBasicChecks(s *peer.Status, started time.Time) {
 			reported = append(reported, f.Warnings()...)
 		}
 	}
-	s.Problems = health.Messages(health.Problems(reported))
+	s.Problems = health.Messages(health.SiteProblems(reported))
 	warnings := append(s.BasicWarnings(), reported...)
 	if !s.Ready && slices.ContainsFunc(reported, func(w health.Warning) bool { return w.Code == health.PeerAddressMissing }) {
 		// These are only consequences, and their advice to remove peers or to recover the cluster would do harm.
