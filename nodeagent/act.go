@@ -332,6 +332,11 @@ func containerOf(pod *v1.Pod, name string) *v1.Container {
 }
 
 func (w *worker) removeContainer(ctx context.Context, in pods.Input, id string) error {
+	for _, c := range in.Containers {
+		if c.ID == id {
+			w.deps.logs.ended.KeepContainer(w.ref.UID, c)
+		}
+	}
 	err := removeContainerAndTask(ctx, w.deps.runtime, id)
 	if err != nil && !cri.IsNotFound(err) {
 		return fmt.Errorf("remove container %s: %w", id, err)
@@ -376,6 +381,7 @@ func (w *worker) delayCleanup() {
 
 func (w *worker) finish() error {
 	w.deps.logs.unlinkLogs(w.ref)
+	w.deps.logs.ended.KeepPod(w.ref.UID)
 	if err := mounts.Remove(cri.LogDir(w.deps.logs.podLogsDir, w.ref)); err != nil {
 		w.log.Warn("cannot delete the logs of a removed pod", "err", err)
 	}

@@ -81,6 +81,8 @@ type Config struct {
 
 	ContainerLogMaxSize  int64 // bytes at which a container's log is rotated; default 10 MiB
 	ContainerLogMaxFiles int   // log files per container, including the current one; default 5, at least 2
+	// EndedLogs, if it is set, keeps the logs of removed containers.
+	EndedLogs EndedLogs
 
 	// Now is the cluster's time, for what is told to the API and read from it. It may jump. Default time.Now.
 	Now func() time.Time
@@ -132,7 +134,7 @@ func (c Config) withDefaults() (Config, error) {
 	def(&c.RootDir, "/var/lib/noded")
 	def(&c.ImagesDir, c.RootDir+"/images")
 	def(&c.SystemImages, "/usr/share/noded/images")
-	def(&c.PodLogsDir, "/var/log/pods")
+	def(&c.PodLogsDir, DefaultPodLogsDir)
 	def(&c.LogLinksDir, "/var/log/containers")
 	def(&c.CgroupDriver, "auto")
 	def(&c.SandboxImage, "tripod.local/pause:1")

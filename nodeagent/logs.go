@@ -54,6 +54,7 @@ type containerLogs struct {
 	podLogsDir, logLinksDir string
 	maxSize                 int64
 	maxFiles                int
+	ended                   EndedLogs
 	runtime                 *cri.Client
 	log                     *slog.Logger
 }

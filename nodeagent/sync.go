@@ -129,6 +129,7 @@ type lister struct {
 	exits          *exitWatcher
 	workers        *podWorkers
 	parts, cgroups interface{ Pods() []types.UID } // searched for orphans
+	podsWithLogs   func() []cri.Ref
 	podsListed     func() bool
 	updateNode     func()
 	syncInterval   time.Duration
@@ -254,6 +255,9 @@ func summand(id string, state int32) uint64 {
 // cgroups of pods that went away while the agent was not running. Before the
 // first list of pods it must not be called.
 func (l *lister) orphans(refs map[types.UID]cri.Ref) {
+	for _, ref := range l.podsWithLogs() {
+		refs[ref.UID] = ref
+	}
 	for _, uid := range append(l.parts.Pods(), l.cgroups.Pods()...) {
 		if _, ok := refs[uid]; !ok {
 			refs[uid] = cri.Ref{UID: uid}

@@ -124,10 +124,13 @@ func (a *Agent) newVolumeManager() *volumes.Manager {
 
 // wire creates the agent's components and connects them. Each step uses only the components of earlier steps.
 func (a *Agent) wire(b *hostDependencies) {
+	if a.cfg.EndedLogs == nil {
+		a.cfg.EndedLogs = noEndedLogs{}
+	}
 	cfg := a.cfg
 	a.workers = newPodWorkers(newAllocations(b.volumes.PodDir, cfg.Logger), a.events, cfg.Logger)
 	a.probes = &probes.Manager{Exec: a.runtime, Changed: a.workers.wake, Report: a.events.probed}
-	a.logs = &containerLogs{podLogsDir: cfg.PodLogsDir, logLinksDir: cfg.LogLinksDir, runtime: a.runtime, log: cfg.Logger,
+	a.logs = &containerLogs{podLogsDir: cfg.PodLogsDir, logLinksDir: cfg.LogLinksDir, runtime: a.runtime, log: cfg.Logger, ended: cfg.EndedLogs,
 		maxSize: cmp.Or(cfg.ContainerLogMaxSize, maxLogSize), maxFiles: max(cmp.Or(cfg.ContainerLogMaxFiles, maxLogFiles), 2)}
 	b.volumeStats = volumestats.New(b.volumes, a.workers.Active, cfg.Logger)
 	a.view = &podView{runtime: a.runtime, pods: a.workers.pods, workers: a.workers, probes: a.probes, meter: a.newMeter(b)}
@@ -144,6 +147,7 @@ func (a *Agent) wire(b *hostDependencies) {
 		Pods: a.workers, Node: a.node, Cgroups: b.cgroups, Runtime: a.runtime, Volumes: b.volumeStats,
 		PodDir: b.volumes.PodDir, PodLogsDir: cfg.PodLogsDir, GracePeriod: grace, SoftEvictionGrace: cfg.SoftEvictionGrace,
 		RemoveUnusedImages: a.images.removeAllUnused, NodeEvent: a.events.node, Evictions: b.metrics.evictions, Logger: cfg.Logger,
+		ReleaseEndedLogs: cfg.EndedLogs.Release,
 	})
 	checkpointLoaded := time.Now().Add(offlineStartDelay + time.Second)
 	a.shutdown = nodeshutdown.New(nodeshutdown.Config{
@@ -210,7 +214,7 @@ func (a *Agent) newImageManager(b *hostDependencies, secrets *objects) *imageMan
 	})
 	return &imageManager{
 		runtimeSettings: settings, sandboxChecker: sandboxes,
-		importer: importer, puller: puller, garbageCollector: &images.Collector{Images: a.runtime, VolumeSpace: cfg.Eviction.VolumeSpace, TrashSpace: cfg.Eviction.BytesInTrash},
+		importer: importer, puller: puller, garbageCollector: &images.Collector{Images: a.runtime, VolumeSpace: cfg.Eviction.VolumeSpace, TrashSpace: cfg.Eviction.BytesInTrash, ReleaseOther: cfg.EndedLogs.Release},
 		runtime: a.runtime, events: a.events, log: cfg.Logger, client: cfg.Client, secretCache: secrets, tokens: b.volumes.Tokens(),
 		sandboxImage: cfg.SandboxImage, volumeImages: b.parts.UsedImages, allPods: a.workers.pods.all, activePods: a.workers.Active,
 	}
@@ -223,7 +227,7 @@ func (a *Agent) newSyncLoop(b *hostDependencies, sources *podSources) *syncLoop 
 		syncMirrors: a.mirrors.Trigger, syncInterval: cfg.SyncInterval,
 		qos: &qosCgroups{host: b.host, cgroups: b.cgroups, node: a.node, workers: a.workers, log: cfg.Logger},
 		lister: &lister{
-			runtime: a.runtime, endpoint: cfg.CRIEndpoint, exits: newExitWatcher(), workers: a.workers, parts: b.parts, cgroups: b.cgroups,
+			runtime: a.runtime, endpoint: cfg.CRIEndpoint, exits: newExitWatcher(), workers: a.workers, parts: b.parts, cgroups: b.cgroups, podsWithLogs: cfg.EndedLogs.Pods,
 			podsListed: sources.initialPodListReceived.Load, updateNode: a.node.Kick, syncInterval: cfg.SyncInterval, metrics: b.metrics, log: cfg.Logger,
 		},
 	}

@@ -322,6 +322,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		if in.Observed, err = w.obs.Observe(ctx); err != nil {
 			return time.Time{}, false, err
 		}
+		w.deps.logs.ended.Observe(w.ref, in.Containers)
 		w.deps.network.markOutdatedSandboxesNotReady(in.Sandboxes)
 		retireDisconnectedSandboxes(in.Pod, in.Sandboxes)
 		w.lock(func() { w.runs = in.Live() })

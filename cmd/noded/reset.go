@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/features/disks/pools"
+	podlogsnode "github.com/tripod-cluster/tripod/features/podlogs/node"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
@@ -247,9 +248,9 @@ func cleanRules(ctx context.Context, cfg config.Config) error {
 	return errors.Join(errs...)
 }
 
-// removeLogs empties the two directories that hold pods' logs and links to them.
+// removeLogs empties the two directories that hold pods' logs and links to them, and removes the logs of ended containers.
 func removeLogs() error {
-	return errors.Join(empty("/var/log/pods"), empty("/var/log/containers"))
+	return errors.Join(empty("/var/log/pods"), empty("/var/log/containers"), os.RemoveAll(podlogsnode.Dir("/var/log/pods")))
 }
 
 // removeCgroups removes what is left of the pods' control groups in every

@@ -56,6 +56,9 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 			"/tripod/v1/inspect/whatif-warnings", "/tripod/v1/inspect/report",
 		}}},
 	}, {
+		ObjectMeta: meta("tripod:pod-logs"), // The handler requires the right to get pods/log.
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/pod-logs"}}},
+	}, {
 		ObjectMeta: meta("tripod:namespaced-why"), // The handler requires the right to get the object.
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/namespaced-why"}}},
 	}, {
@@ -87,6 +90,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 	return []rbacv1.ClusterRoleBinding{
 		binding("tripod:peer-bootstrapper", "tripod:peer-bootstrapper", GroupPeerBootstrappers),
 		binding("tripod:authorities-reader", "tripod:authorities-reader", "system:authenticated"),
+		binding("tripod:pod-logs", "tripod:pod-logs", "system:authenticated"),
 		binding("tripod:namespaced-why", "tripod:namespaced-why", "system:authenticated"),
 		binding("tripod:node-bootstrapper", "system:node-bootstrapper", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-bootstrap", csr+"nodeclient", "system:bootstrappers"),

@@ -67,6 +67,8 @@ type Config struct {
 	PodPidsLimit                     int              `json:"podPidsLimit"`
 	ContainerLogMaxSize              Value            `json:"containerLogMaxSize"`
 	ContainerLogMaxFiles             int              `json:"containerLogMaxFiles"`
+	EndedContainerLogMaxAge          Value            `json:"endedContainerLogMaxAge"`
+	EndedContainerLogMaxSize         Value            `json:"endedContainerLogMaxSize"`
 	ShutdownGracePeriod              Value            `json:"shutdownGracePeriod"`
 	StaticPodPath                    string           `json:"staticPodPath"` // empty: none
 	SeccompDefault                   bool             `json:"seccompDefault"`
@@ -180,7 +182,7 @@ func Default() Config {
 	return Config{
 		Labels: map[string]string{}, Taints: []string{}, Capacity: map[string]Value{}, SystemReserved: map[string]Value{}, EvictionHard: map[string]Value{},
 		EvictionSoft: map[string]Value{}, EvictionSoftGracePeriod: map[string]Value{}, EvictionMinimumReclaim: map[string]Value{}, EvictionMaxPodGracePeriod: 30, EvictionPressureTransitionPeriod: "5m",
-		ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5,
+		ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5, EndedContainerLogMaxAge: "168h", EndedContainerLogMaxSize: "1Gi",
 		MemoryReservationPolicy: "None", MemoryThrottlingFactor: "0", PodPidsLimit: -1, ShutdownGracePeriod: "2m", StaticPodPath: "/etc/noded/pods", RememberPods: "withoutSecrets",
 		MemorySwap: MemorySwap{SwapBehavior: "NoSwap"}, MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
 		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},

@@ -23,6 +23,8 @@ func TestParse_ErrorMessages(t *testing.T) {
 		"maxPods: 1.5":                                          {"maxPods: 1.5 should be a whole number"},
 		"containerLogMaxSize: 10m":                              {"containerLogMaxSize", "such as 10Mi"},
 		"containerLogMaxFiles: 1":                               {"containerLogMaxFiles", "2 or more"},
+		"endedContainerLogMaxAge: 7d":                           {"endedContainerLogMaxAge", "such as 168h"},
+		"endedContainerLogMaxSize: 500m":                        {"endedContainerLogMaxSize", "from 1Mi"},
 		"podPidsLimit: 1":                                       {"podPidsLimit: 1 is too few", "10 or more"},
 		"proxy: ipvs":                                           {`proxy: "ipvs" should be a section`, "with the keys "},
 		"proxy: {masqueradeAll: 'no'}":                          {`proxy.masqueradeAll: "no" should be true or false`},

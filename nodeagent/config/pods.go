@@ -81,6 +81,19 @@ func (c Config) ContainerLogMaxBytes() (int64, error) {
 	return q.Value(), nil
 }
 
+// EndedContainerLogLimits returns the parsed EndedContainerLogMaxAge and EndedContainerLogMaxSize. Either may be zero.
+func (c Config) EndedContainerLogLimits() (maxAge time.Duration, maxBytes int64, err error) {
+	maxAge, err = time.ParseDuration(string(c.EndedContainerLogMaxAge))
+	if err != nil || maxAge < 0 {
+		return 0, 0, fmt.Errorf("endedContainerLogMaxAge: %q is not a duration such as 168h, or 0 to keep no logs", c.EndedContainerLogMaxAge)
+	}
+	q, err := resource.ParseQuantity(string(c.EndedContainerLogMaxSize))
+	if size := q.AsApproximateFloat64(); err != nil || size != 0 && !(size >= 1<<20 && size <= 1<<40) {
+		return 0, 0, fmt.Errorf("endedContainerLogMaxSize: %q is not a size from 1Mi to 1Ti, or 0 to keep no logs", c.EndedContainerLogMaxSize)
+	}
+	return maxAge, q.Value(), nil
+}
+
 func parseDuration(key string, v Value) (time.Duration, error) {
 	d, err := time.ParseDuration(string(v))
 	if err != nil || d < 0 || d > 24*time.Hour {
@@ -109,9 +122,10 @@ func (c Config) validatePods(bad func(key, format string, args ...any)) error {
 		bad("containerLogMaxFiles", "%d is too few, because the current file also counts: give 2 or more", c.ContainerLogMaxFiles)
 	}
 	_, logSize := c.ContainerLogMaxBytes()
+	_, _, endedLogs := c.EndedContainerLogLimits()
 	_, hard := c.Thresholds()
 	_, others := c.Eviction()
 	_, grace := c.ShutdownGrace()
 	_, factor := c.ThrottlingFactor()
-	return errors.Join(hard, others, grace, factor, logSize)
+	return errors.Join(hard, others, grace, factor, logSize, endedLogs)
 }

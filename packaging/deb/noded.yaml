@@ -68,6 +68,11 @@
 #containerLogMaxSize: 10Mi
 #containerLogMaxFiles: 5
 
+# How long the logs of ended containers are kept for `kubectl tripod logs`, and the most
+# space that they take. With 0 for either, none are kept.
+#endedContainerLogMaxAge: 168h
+#endedContainerLogMaxSize: 1Gi
+
 # Containers without a seccomp profile get the runtime's default one. This is always on
 # in a cluster with the CIS profile.
 #seccompDefault: false

@@ -12,13 +12,13 @@ const (
 	InternalGroup = "system:tripod:internal"
 	// SetupPath is the route that serves a joining host's apt setup.
 	SetupPath = "/tripod/v1/setup"
-	// SearchPath is the route that searches the audit logs. Only its reads and those of SetupPath are recorded.
+	// SearchPath is the route that searches the audit logs. Its reads are recorded, like those of SetupPath.
 	SearchPath = "/tripod/v1/inspect/audit"
 	// AuditorLabel, with the value "true", adds the rules of a ClusterRole to those of tripod:auditor.
 	AuditorLabel = "tripod.dev/aggregate-to-auditor"
 )
 
-// Default records who changed what, who read Secrets, and who opened a stream into a pod or node. Those streams need a
+// Default records who changed what, who read Secrets or searched logs, and who opened a stream into a pod or node. Those streams need a
 // rule of their own because a WebSocket request is a GET. Bodies are left out: they hold Secrets and tokens. Also left out
 // are other reads and the constant routine writes: status, leases, events, endpoints, bindings and access reviews.
 var Default = `apiVersion: audit.k8s.io/v1
@@ -35,7 +35,7 @@ rules:
   resources:
   - {group: "", resources: [secrets, pods/exec, pods/attach, pods/portforward, pods/proxy, services/proxy, nodes/proxy]}
 - level: Metadata
-  nonResourceURLs: [` + SetupPath + `, ` + SearchPath + `]
+  nonResourceURLs: [` + SetupPath + `, ` + SearchPath + `, /tripod/v1/pod-logs]
 - level: None
   verbs: [get, list, watch]
 - level: None

@@ -3,9 +3,11 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/disks"
+	podlogsnode "github.com/tripod-cluster/tripod/features/podlogs/node"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
@@ -30,6 +32,11 @@ func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.Providers, _ = loadCredentialProviders(cfg) // Check reports the error; pods that need no credential provider still run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
 	return c
+}
+
+func openEndedLogs(cfg config.Config, log *slog.Logger) *podlogsnode.Archive {
+	maxAge, maxBytes, _ := cfg.EndedContainerLogLimits() // checked when the file was read
+	return podlogsnode.Open(podlogsnode.Config{PodLogsDir: nodeagent.DefaultPodLogsDir, MaxAge: maxAge, MaxBytes: maxBytes, Log: log})
 }
 
 func loadCredentialProviders(cfg config.Config) ([]*providers.Provider, error) {

@@ -29,6 +29,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		sitednsnode.Feature(n, d.dns, d.networks.Active),
 		d.standbyFeature(),
 		agentFeature(n, d.agent),
+		d.endedLogs.Feature(restTarget{n.Kube.CoreV1().RESTClient()}),
 		powernode.Feature(n, d.agent),
 		feature.Of(feature.Forever("CSI drivers", d.csi.run)),
 		feature.Of(feature.Forever("DRA drivers", d.draClaims.Drivers.Run)),

@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/disks/driver"
 	"github.com/tripod-cluster/tripod/features/fencing/failuredetector"
 	networksnode "github.com/tripod-cluster/tripod/features/networks/node"
+	podlogsnode "github.com/tripod-cluster/tripod/features/podlogs/node"
 	readdressnode "github.com/tripod-cluster/tripod/features/readdress/node"
 	"github.com/tripod-cluster/tripod/features/security/node/certs"
 	"github.com/tripod-cluster/tripod/features/security/node/cis"
@@ -105,6 +106,7 @@ type daemon struct {
 	draClaims        *dra.Claims
 	devices          *deviceManager
 	agent            *nodeagent.Agent
+	endedLogs        *podlogsnode.Archive
 	startup          *startup
 	storage          storage
 	ceph             *cephnode.Client
@@ -256,12 +258,14 @@ func (d *daemon) initComponents(cfg config.Config) error {
 		return err
 	}
 	kinds, inUse := d.additionalVolumePlugins(cfg)
+	d.endedLogs = openEndedLogs(cfg, d.node.Log)
 	d.agent, err = nodeagent.New(withPodSettings(hardening.WithProfile(cfg, d.security), nodeagent.Config{
 		NodeName: d.node.Name, Client: d.node.Kube, NodeIPs: d.addresses.IPs, Services: d.serviceInformers.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: withCephMemory(reserved), NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: podResolvers(cfg, d.networks.Active), DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		HeartbeatClient: d.api.dedicated.heartbeat, LeaseRenewed: d.revision.onLeaseRenewed,
 		PoliciesPossible: d.policy.enforcer.PoliciesPossible,
+		EndedLogs:        d.endedLogs,
 		RestoredDigest:   d.supply.RestoredDigests(d.api.client),
 		RootCA:           d.certs.RootCA, RootCAPollInterval: func() time.Duration { return rootCAMaxAgeIntervals * d.node.ScaledInterval() },
 		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.draClaims, podFilterGate{d.podNetwork}, d.policy, shaper}, Network: d.podNetwork, Now: d.api.clock.Now, Logger: d.node.Log, Registerer: reg,

@@ -57,6 +57,10 @@ const UnknownExitCode = -1
 type Summary struct {
 	// Containers counts the runs of containers that the query selects, whether or not they have matching lines.
 	Containers int `json:"containers"`
+	// Nodes names the nodes that have them.
+	Nodes []string `json:"nodes,omitempty"`
+	// Began is when the search began, by the peer's clock.
+	Began time.Time `json:"began,omitzero"`
 	// More is set if not all records fit. Unless Query.Newest is set, Next is then the From of the next page.
 	More bool  `json:"more,omitempty"`
 	Next int64 `json:"next,omitempty,string"`

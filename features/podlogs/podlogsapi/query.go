@@ -24,26 +24,26 @@ var Kinds = []string{"pod", "deployment", "statefulset", "daemonset", "job", "cr
 
 // Query selects records. Only Namespace is required.
 type Query struct {
-	Namespace string `query:"namespace"`
+	Namespace string `query:"namespace" json:"namespace,omitempty"`
 	// Kind is one of Kinds. It and Name select a pod or the pods of a workload, which need not exist any more.
-	Kind      string `query:"kind"`
-	Name      string `query:"name"`
-	Container string `query:"container"`
+	Kind      string `query:"kind" json:"kind,omitempty"`
+	Name      string `query:"name" json:"name,omitempty"`
+	Container string `query:"container" json:"container,omitempty"`
 	// Since and Until are nanoseconds since the Unix epoch, and are inclusive.
-	Since int64 `query:"since"`
-	Until int64 `query:"until"`
+	Since int64 `query:"since" json:"since,omitempty"`
+	Until int64 `query:"until" json:"until,omitempty"`
 	// Grep selects the lines that contain exactly this text. It does not apply to exits.
-	Grep string `query:"grep"`
+	Grep string `query:"grep" json:"grep,omitempty"`
 	// Tail selects the last lines of each run of a container, among those that the other fields select. Zero means all.
-	Tail int `query:"tail"`
+	Tail int `query:"tail" json:"tail,omitempty"`
 	// LimitBytes bounds the sum of Record.Size, which one record may exceed. Zero means DefaultLimitBytes.
-	LimitBytes int `query:"limitBytes"`
+	LimitBytes int `query:"limitBytes" json:"limitBytes,omitempty"`
 	// Newest keeps the newest records if not all fit. By default, the oldest are kept.
-	Newest bool `query:"newest"`
+	Newest bool `query:"newest" json:"newest,omitempty"`
 	// From omits the records before this time. Unlike Since, it applies after Tail.
-	From int64 `query:"from"`
+	From int64 `query:"from" json:"from,omitempty"`
 	// Nodes, if it is set, names the only nodes to ask. It makes polling cheap in a large cluster.
-	Nodes []string `query:"node"`
+	Nodes []string `query:"node" json:"node,omitempty"`
 }
 
 // Validate returns an error that a user can act on.

@@ -55,6 +55,10 @@ type Settings struct {
 	ContainerLogMaxSize *config.Value `json:"containerLogMaxSize,omitzero"`
 	// ContainerLogMaxFiles is the number of log files per container, including the current one.
 	ContainerLogMaxFiles *int `json:"containerLogMaxFiles,omitzero"`
+	// EndedContainerLogMaxAge is how long a node keeps the logs of ended containers.
+	EndedContainerLogMaxAge *config.Value `json:"endedContainerLogMaxAge,omitzero"`
+	// EndedContainerLogMaxSize is the most space that the logs of ended containers take on a node.
+	EndedContainerLogMaxSize *config.Value `json:"endedContainerLogMaxSize,omitzero"`
 	// ShutdownGracePeriod is how long a host shutdown waits for pods to terminate.
 	ShutdownGracePeriod *config.Value `json:"shutdownGracePeriod,omitzero"`
 	// RememberPods says which pods start after a reboot while no peer is reachable: none, withoutSecrets or all.

@@ -2,19 +2,16 @@ package remote
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	authorizationv1 "k8s.io/api/authorization/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apiserver/pkg/authentication/user"
-	"k8s.io/apiserver/pkg/endpoints/request"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/controlplane/useraccess"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -32,10 +29,9 @@ func (s Server) requireObjectAccess(next whyFunc) whyFunc {
 }
 
 func (s Server) authorize(ctx context.Context, q peer.WhyQuery) error {
-	caller, ok := request.UserFrom(ctx)
-	// The node authorizer would allow a node its own pods.
-	if !ok || caller.GetName() == user.Anonymous || slices.Contains(caller.GetGroups(), user.NodesGroup) {
-		return forbidden("this route is not for nodes or anonymous users")
+	caller, err := useraccess.Caller(ctx)
+	if err != nil {
+		return err
 	}
 	if len(validation.IsDNS1123Subdomain(q.Name)) > 0 {
 		return hostapi.WithStatus(http.StatusBadRequest, fmt.Errorf("%q is not a valid object name", q.Name))
@@ -64,22 +60,11 @@ func (s Server) reviewAccess(ctx context.Context, caller user.Info, object *auth
 	if err != nil {
 		return false, err
 	}
-	spec := authorizationv1.SubjectAccessReviewSpec{
-		User: caller.GetName(), UID: caller.GetUID(), Groups: caller.GetGroups(),
-		Extra: map[string]authorizationv1.ExtraValue{}, ResourceAttributes: object,
-	}
-	for key, values := range caller.GetExtra() {
-		spec.Extra[key] = values
-	}
-	review, err := client.AuthorizationV1().SubjectAccessReviews().Create(ctx, &authorizationv1.SubjectAccessReview{Spec: spec}, metav1.CreateOptions{})
-	if err != nil {
-		return false, err
-	}
-	return review.Status.Allowed, nil
+	return useraccess.Review(ctx, client, caller, object)
 }
 
 func forbidden(reason string) error {
-	return hostapi.WithStatus(http.StatusForbidden, errors.New("forbidden: "+reason))
+	return useraccess.Forbidden(reason)
 }
 
 // namespacedResource returns an empty resource for a kind that is unknown or cluster-scoped.
