@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
-	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
+	consolepeer "github.com/tripod-cluster/tripod/features/console/peer"
 	"github.com/tripod-cluster/tripod/features/membership/enroll"
 	"github.com/tripod-cluster/tripod/features/whatif/report"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -59,7 +59,7 @@ func (localSource) HostLossWarnings(ctx context.Context) (report.Warnings, error
 }
 
 func (s localSource) Report(ctx context.Context) ([]byte, error) {
-	return export.Report(ctx, s.flags.load, version)
+	return consolepeer.LocalReport(ctx, s.flags.load, version)
 }
 
 func (localSource) DefaultNamespace() (string, error) { return "default", nil }

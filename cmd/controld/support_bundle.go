@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	consolepeer "github.com/tripod-cluster/tripod/features/console/peer"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
@@ -72,7 +73,7 @@ func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path 
 	defer stop()
 	var result supportbundle.Result
 	err := createPrivateFile(path, func(w io.Writer) (err error) {
-		result, err = export.WriteSupportBundle(ctx, cfg, w, options)
+		result, err = export.WriteSupportBundle(ctx, cfg, w, options, consolepeer.BundleReport(cfg, options.Version))
 		return err
 	})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"k8s.io/apiserver/pkg/apis/audit"
+	"k8s.io/apiserver/pkg/authorization/authorizer"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/api/peer"
@@ -128,6 +129,11 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		return err
 	}
 	return api.Run(ctx)
+}
+
+// allows is for the handlers of the API port, which run only when the server exists.
+func (p *Peer) allows(ctx context.Context, request authorizer.Attributes) (bool, error) {
+	return p.api.Server().Allows(ctx, request)
 }
 
 // recordAuditEvent is for the handlers of the API port, which run only when the server exists.

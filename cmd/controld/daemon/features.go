@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/feeds"
 	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
@@ -16,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/peer/coordinator"
 	"github.com/tripod-cluster/tripod/features/backup/peer/restore"
 	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
+	consolepeer "github.com/tripod-cluster/tripod/features/console/peer"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/diagnosis"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
@@ -90,7 +92,17 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	membership := newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord)
 	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, Ledger: ledger, RemovePeer: membership.Remove}
 	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer, Timeline: p.timeline.Recorder}
-	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
+	inspection := remote.Server{
+		Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain, DeletedPod: explainer.ExplainDeletedPodToMember,
+		Whatif: predictor.Report, Warnings: predictor.Warnings, Redactor: export.LocalStore{Peer: local}.NewRedactor,
+	}
+	trash := diskspeer.Trash{Peer: local, Ceph: storage.Provisioner}
+	console := consolepeer.New(local, consolepeer.Sources{
+		Status: p.status.Current, FullStatus: p.status.Status, Backups: func() *sitebackup.Status { return p.status.FeatureFields().Backup },
+		Usage: usageSource, Trash: trash.List, Ceph: storage.Status, Whatif: predictor.Report, Risks: predictor.Warnings,
+		Why: explainer.Explain, MemberWhy: inspection.FilteredWhy(), Allows: p.allows,
+	}, p.timeline.History)
+	inspection.Report = console.Report
 
 	// `controld status` shows the leader's tasks in this order.
 	return feature.List{
@@ -111,7 +123,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath, Holds: holds}, backups),
 		restores.Feature(),
 		storage.Feature(),
-		diskspeer.Feature(local, storage.Provisioner),
+		trash.Feature(),
 		usageSource.Feature(),
 		p.version.Feature(),
 		timeService.Feature(), // Its node settings depend on those of p.certs.
@@ -145,11 +157,9 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		p.timeline.Feature(upgrades.Upgrades),
 		explainer.Feature(),
 		predictor.Feature(),
-		reporter.Feature(),
-		remote.Server{
-			Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain, DeletedPod: explainer.ExplainDeletedPodToMember,
-			Whatif: predictor.Report, Warnings: predictor.Warnings, Report: reporter.Page, Redactor: reporter.NewRedactor,
-		}.Feature(),
+		export.Feature(local),
+		console.Feature(),
+		inspection.Feature(),
 		diagnosis.Doctor{Peer: local, Status: p.status.Status, Catalog: supply.Supply.Catalog}.Feature(),
 		cis.Service{Peer: local, LeaderTasks: p.leader.Status, ControllerConfig: p.leader.ControllerConfig}.Feature(),
 	}, nil

@@ -66,7 +66,7 @@ func root() *cobra.Command {
 			"object that you may get. The answer omits what could describe other namespaces.",
 	}
 	cli.AddGroup(c, "Log in", loginCommand(source))
-	cli.AddGroup(c, "Inspect", views.StatusCommand(), views.WhyCommand(), logsCommand(source), views.WhatifCommand(), views.ReportCommand(), auditCommand(source))
+	cli.AddGroup(c, "Inspect", consoleCommand(source), views.StatusCommand(), views.WhyCommand(), logsCommand(source), views.WhatifCommand(), views.ReportCommand(), auditCommand(source))
 	c.AddCommand(cli.ManPageCommand(programName, 1))
 	cli.Finish(c)
 	c.Annotations[cobra.CommandDisplayNameAnnotation] = programName

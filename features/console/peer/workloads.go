@@ -145,10 +145,10 @@ func (b *builder) podsWhere(selector labels.Selector, keep func(*podtable.Row) b
 // explain returns nil if there is no answer.
 func (b *builder) explain(ctx context.Context, exists bool) *consoleapi.Why {
 	q := b.query
+	if q.Kind == "DaemonSet" || q.Kind == "CronJob" { // Their controllers give no explanation.
+		return nil
+	}
 	if !b.site {
-		if q.Kind == "DaemonSet" || q.Kind == "CronJob" { // `kubectl tripod why` does not explain them to a team member.
-			return nil
-		}
 		resource := consoleapi.KindResources[q.Kind]
 		access := accessTo(b.user, "get", q.Namespace, resource)
 		access.Name = q.Name
