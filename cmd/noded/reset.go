@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/features/disks/pools"
+	podlogsnode "github.com/tripod-cluster/tripod/features/podlogs/node"
 	"github.com/tripod-cluster/tripod/features/timesync"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
@@ -247,9 +248,9 @@ func cleanRules(ctx context.Context, cfg config.Config) error {
 	return errors.Join(errs...)
 }
 
-// removeLogs empties the two directories that hold pods' logs and links to them.
+// removeLogs empties the two directories that hold pods' logs and links to them, and removes the logs of ended containers.
 func removeLogs() error {
-	return errors.Join(empty("/var/log/pods"), empty("/var/log/containers"))
+	return errors.Join(empty("/var/log/pods"), empty("/var/log/containers"), os.RemoveAll(podlogsnode.Dir("/var/log/pods")))
 }
 
 // removeCgroups removes what is left of the pods' control groups in every
@@ -281,7 +282,7 @@ func removeCgroups(root string) error {
 
 // ownState are the names in the state directory that noded makes, but for the image
 // archives: those are the operator's. packaging/deb/noded.postrm has them too.
-var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "security.json", "dns.json", "dns-settings.json", "site-settings.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "device-plugins.json", "imported-images.json", "pulled-images.json", "fencing", "backup-hooks", "backup-tmp", "pods", nodeagent.OutcomesDir, server.Checkpoints, dra.Folder, pools.Record}
+var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "security.json", "dns.json", "dns-settings.json", "site-settings.json", "log-forwarding.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "device-plugins.json", "imported-images.json", "pulled-images.json", "fencing", "backup-hooks", "backup-tmp", "pods", nodeagent.OutcomesDir, server.Checkpoints, dra.Folder, pools.Record}
 
 // removeState removes what noded made in the state directory, and returns the names
 // of what else is there: stateDir may be a directory with other things in it.

@@ -67,6 +67,8 @@ type Config struct {
 	PodPidsLimit                     int              `json:"podPidsLimit"`
 	ContainerLogMaxSize              Value            `json:"containerLogMaxSize"`
 	ContainerLogMaxFiles             int              `json:"containerLogMaxFiles"`
+	EndedContainerLogMaxAge          Value            `json:"endedContainerLogMaxAge"`
+	EndedContainerLogMaxSize         Value            `json:"endedContainerLogMaxSize"`
 	ShutdownGracePeriod              Value            `json:"shutdownGracePeriod"`
 	StaticPodPath                    string           `json:"staticPodPath"` // empty: none
 	SeccompDefault                   bool             `json:"seccompDefault"`
@@ -115,6 +117,11 @@ type Config struct {
 	Port       int    `json:"port"`
 	HealthPort int    `json:"healthPort"` // on 127.0.0.1
 	LogLevel   string `json:"logLevel"`   // debug, info, warn, error
+
+	// ContainerLogSyslog is the URL of the server to which container logs are forwarded, or empty.
+	ContainerLogSyslog string `json:"containerLogSyslog"`
+	// ContainerLogSyslogCA has the PEM certificates that verify that server. If it is empty, the host's CAs do.
+	ContainerLogSyslogCA string `json:"containerLogSyslogCA"`
 
 	// EnableSystemLogHandler serves /var/log at /logs/, like the kubelet setting of that name.
 	EnableSystemLogHandler bool `json:"enableSystemLogHandler"`
@@ -180,7 +187,7 @@ func Default() Config {
 	return Config{
 		Labels: map[string]string{}, Taints: []string{}, Capacity: map[string]Value{}, SystemReserved: map[string]Value{}, EvictionHard: map[string]Value{},
 		EvictionSoft: map[string]Value{}, EvictionSoftGracePeriod: map[string]Value{}, EvictionMinimumReclaim: map[string]Value{}, EvictionMaxPodGracePeriod: 30, EvictionPressureTransitionPeriod: "5m",
-		ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5,
+		ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5, EndedContainerLogMaxAge: "168h", EndedContainerLogMaxSize: "1Gi",
 		MemoryReservationPolicy: "None", MemoryThrottlingFactor: "0", PodPidsLimit: -1, ShutdownGracePeriod: "2m", StaticPodPath: "/etc/noded/pods", RememberPods: "withoutSecrets",
 		MemorySwap: MemorySwap{SwapBehavior: "NoSwap"}, MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
 		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
@@ -330,6 +337,9 @@ func (c Config) validate() error {
 		bad("network.cniBinDirs", "name at least one directory")
 	}
 	c.validatePaths(bad)
+	if _, _, err := c.LogForwarding(); err != nil {
+		errs = append(errs, err)
+	}
 	c.Storage.validate(bad)
 	c.Fencing.validate(bad, port)
 	oneOf("network.policies", c.Network.Policies, "auto", "none")
@@ -427,6 +437,8 @@ func (c Config) TaintList() ([]v1.Taint, error) {
 // running noded does not take up by reloading.
 func NeedRestart(old, new Config) []string {
 	old.Proxy, old.LogLevel = new.Proxy, new.LogLevel // these are taken up
+
+	old.ContainerLogSyslog, old.ContainerLogSyslogCA = new.ContainerLogSyslog, new.ContainerLogSyslogCA
 
 	old.Fencing = new.Fencing // Only noded-fencing.service reads these keys.
 	return Changed(old, new)

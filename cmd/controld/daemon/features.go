@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/feeds"
 	"github.com/tripod-cluster/tripod/controlplane/heartbeats"
@@ -16,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/backup/peer/coordinator"
 	"github.com/tripod-cluster/tripod/features/backup/peer/restore"
 	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
+	consolepeer "github.com/tripod-cluster/tripod/features/console/peer"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/diagnosis"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
@@ -24,6 +26,7 @@ import (
 	diskspeer "github.com/tripod-cluster/tripod/features/disks/peer"
 	loginpeer "github.com/tripod-cluster/tripod/features/login/peer"
 	"github.com/tripod-cluster/tripod/features/networks/addresspool"
+	podlogspeer "github.com/tripod-cluster/tripod/features/podlogs/peer"
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
 	readdresspeer "github.com/tripod-cluster/tripod/features/readdress/peer"
@@ -38,6 +41,7 @@ import (
 	supplypeer "github.com/tripod-cluster/tripod/features/supply/peer"
 	timesyncpeer "github.com/tripod-cluster/tripod/features/timesync/peer"
 	upgradepeer "github.com/tripod-cluster/tripod/features/upgrade/peer"
+	usagepeer "github.com/tripod-cluster/tripod/features/usage/peer"
 	whatifpeer "github.com/tripod-cluster/tripod/features/whatif/peer"
 	"github.com/tripod-cluster/tripod/scheduling/simulation"
 )
@@ -61,6 +65,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
 	applications := &applicationspeer.Manager{Peer: local, Secrets: secrets, Server: p.api}
 	storage := cephpeer.New(local, secrets)
+	usageSource := usagepeer.New(local)
 	hostPower := nodepower.New(local, storage)
 	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
 	fencer := newFencing(local, hostPower, sitePower)
@@ -73,6 +78,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	storage.Changes.UpgradePlan = upgrades.Upgrades.PlanVersion
 	p.tokens = newTokenIssuer(local, p.api, secrets, supply)
 	p.leader = p.newLeader(o, hostPower, sitePower, predictor, fencer, storage)
+	usageSource.LeaderCaches, usageSource.CephSpace, storage.TimeLeft = p.leader.Caches, storage.Space, usageSource.CephTimeLeft
 	p.status = status.New(local, all, p.leader.Status)
 	p.security.Connect(hardeningDependencies(local, o.Options, p.certs, applications))
 	upgrades.Upgrades.ApplySecurityDefaults = p.security.FinishUpgrade
@@ -85,8 +91,18 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.leader.Ledger = ledger
 	membership := newMembership(local, p.certs, secrets, supply, p.space.Memory, p.siteRecord)
 	replacements := &replacementpeer.Manager{Peer: local, Ceph: storage, Backups: backups, Restores: restores, Ledger: ledger, RemovePeer: membership.Remove}
-	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer}
-	reporter := export.Reporter{Peer: local, Status: p.status.Status, History: p.timeline.History}
+	explainer := why.Explainer{Peer: local, Workload: p.leader.Explain, Power: hostPower, Fencing: fencer, Timeline: p.timeline.Recorder}
+	inspection := remote.Server{
+		Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain, DeletedPod: explainer.ExplainDeletedPodToMember,
+		Whatif: predictor.Report, Warnings: predictor.Warnings, Redactor: export.LocalStore{Peer: local}.NewRedactor,
+	}
+	trash := diskspeer.Trash{Peer: local, Ceph: storage.Provisioner}
+	console := consolepeer.New(local, consolepeer.Sources{
+		Status: p.status.Current, FullStatus: p.status.Status, Backups: func() *sitebackup.Status { return p.status.FeatureFields().Backup },
+		Usage: usageSource, Trash: trash.List, Ceph: storage.Status, Whatif: predictor.Report, Risks: predictor.Warnings,
+		Why: explainer.Explain, MemberWhy: inspection.FilteredWhy(), Allows: p.allows,
+	}, p.timeline.History)
+	inspection.Report = console.Report
 
 	// `controld status` shows the leader's tasks in this order.
 	return feature.List{
@@ -107,7 +123,8 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		coordinator.Feature(coordinator.Site{Peer: local, Supply: supply.Supply, Origin: p.snapshots.Origin, ConfigPath: o.ConfigPath, Holds: holds}, backups),
 		restores.Feature(),
 		storage.Feature(),
-		diskspeer.Feature(local, storage.Provisioner),
+		trash.Feature(),
+		usageSource.Feature(),
 		p.version.Feature(),
 		timeService.Feature(), // Its node settings depend on those of p.certs.
 		p.status.Feature(),
@@ -133,17 +150,16 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		revocation.Service{Peer: local, Ledger: ledger, Observer: p.seenCertificates, IgnoresRevocations: upgrades.Upgrades.NodeIgnoresRevocations}.Feature(),
 		loginpeer.Feature(local, ledger, p.recordAuditEvent),
 		auditpeer.Feature(local),
+		podlogspeer.Feature(local),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),
 		p.timeline.Feature(upgrades.Upgrades),
 		explainer.Feature(),
 		predictor.Feature(),
-		reporter.Feature(),
-		remote.Server{
-			Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain,
-			Whatif: predictor.Report, Warnings: predictor.Warnings, Report: reporter.Page, Redactor: reporter.NewRedactor,
-		}.Feature(),
+		export.Feature(local),
+		console.Feature(),
+		inspection.Feature(),
 		diagnosis.Doctor{Peer: local, Status: p.status.Status, Catalog: supply.Supply.Catalog}.Feature(),
 		cis.Service{Peer: local, LeaderTasks: p.leader.Status, ControllerConfig: p.leader.ControllerConfig}.Feature(),
 	}, nil

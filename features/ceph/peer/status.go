@@ -147,7 +147,13 @@ func (m *Manager) checkHealth(ctx context.Context) []health.Warning {
 	m.monitorsAnswered = o.monitors.majorityAnswers()
 	warnings := append(warningsOf(c, o), movedMonitors(c, o.status.Quorum, m.API.CachedNodes())...)
 	if !o.isVerified() {
+		m.lastSpace.Store(nil)
 		return warnings
+	}
+	m.lastSpace.Store(usableSpace(o.status.Usage.Used, o.status.Usage.Total))
+	if m.TimeLeft != nil {
+		left, low := m.TimeLeft()
+		warnings = withTimeLeft(warnings, left, low)
 	}
 	if c.SetUpByTripod {
 		m.repairManager(ctx, c, o.status)
@@ -223,3 +229,6 @@ func (c connection) disks(ctx context.Context) (all []cephapi.Disk, silent []int
 	_, silent, err = c.client().StoppedDisks(ctx)
 	return all, silent, err
 }
+
+// Status is the answer of `controld storage`. It runs several of Ceph's programs.
+func (m *Manager) Status(ctx context.Context) (cephapi.Status, error) { return m.status(ctx) }

@@ -89,7 +89,7 @@ func (c *Collector) runBasicChecks(s *peer.Status, started time.Time) {
 			reported = append(reported, f.Warnings()...)
 		}
 	}
-	s.Problems = health.Messages(health.Problems(reported))
+	s.Problems = health.Messages(health.SiteProblems(reported))
 	warnings := append(s.BasicWarnings(), reported...)
 	if !s.Ready && slices.ContainsFunc(reported, func(w health.Warning) bool { return w.Code == health.PeerAddressMissing }) {
 		// These are only consequences, and their advice to remove peers or to recover the cluster would do harm.
@@ -127,6 +127,7 @@ func (c *Collector) runDetailedChecks(ctx context.Context, s *peer.Status, start
 	warnings = append(warnings, s.DetailedWarnings(time.Now())...)
 	if s.Ready && ctx.Err() == nil {
 		warnings = c.Health.Update(detailedChecks, started, warnings)
+		c.lastComplete.Store(&started)
 	} else {
 		warnings = c.Health.WithSince(detailedChecks, started, warnings)
 	}
