@@ -1,4 +1,4 @@
-package page
+package page_test
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	api "github.com/tripod-cluster/tripod/features/console/consoleapi"
+	"github.com/tripod-cluster/tripod/features/console/page"
 	"github.com/tripod-cluster/tripod/test/harness/browser"
 )
 
@@ -31,12 +32,14 @@ func TestPage_InChromium(t *testing.T) {
 		{"wrong clock", checkWrongClock},
 		{"markup", checkMarkup},
 		{"policy", checkPolicy},
+		{"other origin", checkOtherOrigin},
 		{"keyboard", checkKeyboard},
 		{"links", checkLinks},
 		{"large site", checkLargeSite},
 		{"token", checkToken},
 		{"updates", checkUpdates},
 		{"stale data", checkStaleData},
+		{"lost quorum", checkLostQuorum},
 		{"logs", checkLogs},
 		{"hidden tab", checkHiddenTab},
 	} {
@@ -81,7 +84,7 @@ func (b tab) openReport(site api.Page) {
 	b.t.Helper()
 	site.Static, site.User, site.Host, site.Workload = true, "", nil, nil
 	var content bytes.Buffer
-	if err := WriteReport(&content, site); err != nil {
+	if err := page.WriteReport(&content, site); err != nil {
 		b.t.Fatal(err)
 	}
 	path := filepath.Join(b.t.TempDir(), "report.html")
@@ -152,7 +155,7 @@ func checkHealthySite(b tab) {
 	b.openConsole(healthySite())
 	texts := map[string][]string{
 		"overview":  {"No problems found", "Nodes9 / 9All well", "rack-1host1ReadyCPU 20%Mem 30%", "shop2 of 2 well", "No operation is running"},
-		"hosts":     {"host1Leader", "rack-2All well3", "20% of 16 cores30% of 64 GiB10 / 110"},
+		"hosts":     {"Nodes9CPU52% of 144 cores", "host1Leader", "rack-2All well3", "20% of 16 cores30% of 64 GiB10 / 110"},
 		"host":      {"keeps its quorum", "dbStopsshop", "For at least 45 seconds", "web-6d5f7-x2k9q"},
 		"workloads": {"webAvailableshopDeployment3 / 3"},
 		"workload":  {"It waits for nothing", "x2k9qRunninghost4", "ScalingReplicaSet", "GET /orders/1039"},
@@ -173,7 +176,7 @@ func checkHealthySite(b tab) {
 func checkBrokenSite(b tab) {
 	b.openConsole(brokenSite())
 	texts := map[string][]string{
-		"overview":  {"Do this first: A peer does not answerhost3: the peer at", "began 3 hours agoNext step: ", "StoppedUpgrade", "controld upgrade cancel"},
+		"overview":  {"Start here: A peer does not answerhost3: the peer at", "began 3 hours agoNext step: ", "StoppedUpgrade", "controld upgrade cancel"},
 		"hosts":     {"host3Unreachable", "billing/ledger stops"},
 		"host":      {"loses its quorum"},
 		"workloads": {"webDegraded"},
@@ -191,6 +194,7 @@ func checkBrokenSite(b tab) {
 		}
 	})
 	b.visit("view=overview", "#rack-cards")
+	b.Want("$$('#warnings h3').map(h => h.textContent.includes('peer'))", []bool{false})
 	b.WantText("#first code", "systemctl status controld")
 	b.focus("#theme")
 	b.Press("D")
@@ -199,10 +203,13 @@ func checkBrokenSite(b tab) {
 }
 
 func checkTeamMember(b tab) {
-	b.openConsole(teamSite())
+	site := teamSite()
+	site.Summary.Verdict, site.Summary.Headline = api.LevelWarning, "Something needs attention"
+	site.Summary.First = &api.Warning{Severity: api.LevelWarning, Title: "A workload is not well", Subject: "Deployment shop/web", Message: "Deployment shop/web is degraded"}
+	b.openConsole(site)
 	b.AwaitText("main", "only the namespaces that ann can see", "Your namespaces", "webAvailableshop")
 	b.checkWidths("team-overview")
-	b.activate("web")
+	b.activate("Open web")
 	b.AwaitText("#pods", "host4")
 	b.Want("$$('a[href*=\"view=host&\"]').length", 0)
 	b.visit("view=hosts", "#denied")

@@ -1,4 +1,4 @@
-package page
+package page_test
 
 import (
 	"crypto/sha256"
@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	api "github.com/tripod-cluster/tripod/features/console/consoleapi"
+	"github.com/tripod-cluster/tripod/features/console/page"
 )
 
 const mockToken = "token-of-this-run"
@@ -43,7 +44,7 @@ func startMock(t *testing.T, site api.Page) *mockConsole {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		if err := WriteConsole(w); err != nil {
+		if err := page.WriteConsole(w); err != nil {
 			t.Error(err)
 		}
 	})
@@ -97,46 +98,46 @@ func (m *mockConsole) servePage(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 		}
 	}
-	page := selectView(state.site, api.View(r.FormValue("view")))
-	content, err := json.Marshal(page)
+	answer := selectView(state.site, api.View(r.FormValue("view")))
+	content, err := json.Marshal(answer)
 	if err != nil {
 		m.t.Error(err)
 	}
-	page.Version = fmt.Sprintf("%x", sha256.Sum256(content))
-	if page.Version == r.FormValue("known") {
-		page = api.Page{Version: page.Version, Time: page.Time, Unchanged: true}
+	answer.Version = fmt.Sprintf("%x", sha256.Sum256(content))
+	if answer.Version == r.FormValue("known") {
+		answer = api.Page{Version: answer.Version, Time: answer.Time, Unchanged: true}
 	}
-	send(w, http.StatusOK, page)
+	send(w, http.StatusOK, answer)
 }
 
 func selectView(site api.Page, view api.View) api.Page {
 	summary := site.Summary
-	page := api.Page{
+	answer := api.Page{
 		Time: site.Time, User: site.User, Site: site.Site, Gaps: site.Gaps, Denied: site.Denied,
 		Summary: api.Summary{Verdict: summary.Verdict, Headline: summary.Headline, First: summary.First, Problems: summary.Problems},
 	}
 	switch view {
 	case api.ViewOverview:
-		page.Summary, page.Operations = summary, site.Operations
+		answer.Summary, answer.Operations = summary, site.Operations
 	case api.ViewHosts:
-		page.Hosts = site.Hosts
+		answer.Hosts = site.Hosts
 	case api.ViewHost:
-		page.Host = site.Host
+		answer.Host = site.Host
 	case api.ViewWorkloads:
-		page.Workloads = site.Workloads
+		answer.Workloads = site.Workloads
 	case api.ViewWorkload:
-		page.Workload = site.Workload
+		answer.Workload = site.Workload
 	case api.ViewVolumes:
-		page.Volumes = site.Volumes
+		answer.Volumes = site.Volumes
 	case api.ViewCeph:
-		page.Ceph = site.Ceph
+		answer.Ceph = site.Ceph
 	case api.ViewTimeline:
-		page.Timeline = site.Timeline
+		answer.Timeline = site.Timeline
 	}
 	if site.Site == nil && slices.Contains([]api.View{api.ViewHosts, api.ViewHost, api.ViewCeph}, view) {
-		page.Denied = []api.Denial{{What: "the hosts", Ask: "Ask an administrator for the ClusterRole `tripod:cluster-viewer`."}}
+		answer.Denied = []api.Denial{{What: "the hosts", Ask: "Ask an administrator for the ClusterRole `tripod:cluster-viewer`."}}
 	}
-	return page
+	return answer
 }
 
 func (m *mockConsole) serveLogs(w http.ResponseWriter, r *http.Request) {

@@ -1,8 +1,9 @@
-package page
+package page_test
 
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tripod-cluster/tripod/api/health"
 	api "github.com/tripod-cluster/tripod/features/console/consoleapi"
@@ -96,6 +97,22 @@ func checkStaleData(b tab) {
 	b.AwaitText("h1", "data is missing")
 	mock.Close()
 	wantStale("kubectl tripod console")
+}
+
+func checkLostQuorum(b tab) {
+	mock := b.openConsole(healthySite())
+	mock.update(func(s *mockState) {
+		s.site.Time = siteTime.Add(5 * time.Minute)
+		s.site.Summary.Verdict, s.site.Summary.Headline = api.LevelCritical, "Something needs attention now"
+		addWarning(&s.site, health.QuorumLost, &api.Host{}, "no leader is known")
+		s.site.Summary.First.Since = time.Time{}
+	})
+	b.AwaitText("#stale", "Stale data", "5 minutes ago", "no quorum")
+	b.WantText("#verdict", "needs attention now", "no leader is known")
+	b.Want("$('#app').textContent.includes('All well')", false)
+	b.Screenshot("lost-quorum")
+	b.visit("view=hosts", "#nodes")
+	b.WantText("#stale, #strip", "no quorum", "needs attention now")
 }
 
 func checkLogs(b tab) {

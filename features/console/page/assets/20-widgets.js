@@ -59,6 +59,7 @@ const isOutdated = (page, time) => ageOf(page, time) > OUTDATED_AFTER;
 
 // checked gives the age of a part that is refreshed less often than the page.
 function checked(page, time) {
+  if (ageOf(page, time) < 5 * SECOND) return muted('Checked just now');
   return isOutdated(page, time) ? badge('warning', ['Stale: checked ', ago(page, time)]) : muted('Checked ', ago(page, time));
 }
 

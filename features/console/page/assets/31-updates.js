@@ -23,6 +23,10 @@ const answers = new Map();
 let lastAnswer = null;
 let lastFailure = null;
 let updates = null;
+let lastSeenQuorum = null;
+
+// A peer without a quorum still answers, with what it knew last. A warning with a host is only that host's view.
+const lacksQuorum = page => page.summary?.first?.code === 'quorum-lost' && !page.summary.first.host;
 
 // The monotonic clock stops while some machines sleep, and the wall clock can be set back.
 const clocks = () => [performance.now(), Date.now()];
@@ -43,15 +47,16 @@ async function load(query, signal) {
   // The command may have been restarted with another kubeconfig.
   const viewer = page => `${page.user} ${page.site?.cluster}`;
   if (lastAnswer && viewer(lastAnswer.page) !== viewer(answer.page)) answers.clear();
+  if (!lacksQuorum(answer.page)) lastSeenQuorum = answer.page.time;
   answers.delete(key);
   answers.set(key, answer);
   if (answers.size > MAX_ANSWERS) answers.delete(answers.keys().next().value);
   return lastAnswer = answer;
 }
 
-// A view's extras are sections of other views. They are loaded when the view changes, and otherwise less often.
+// A view's extras are sections of other views. Those of a whole site are loaded when the view changes, and otherwise less often.
 async function loadExtras(task, {page, changed}) {
-  if (!changed && task.extrasLoaded && elapsedSince(task.extrasLoaded) < EXTRAS_INTERVAL) return;
+  if (page.site && !changed && task.extrasLoaded && elapsedSince(task.extrasLoaded) < EXTRAS_INTERVAL) return;
   async function loadSection(view) {
     try {
       const {[view]: section, gaps} = (await load({view}, task.controller.signal)).page;
@@ -109,17 +114,30 @@ function withExtras({page, extras = []}) {
   return Object.assign({...page, gaps}, ...extras.map(extra => extra.sections));
 }
 
-// currentState returns the page of the open view, if there is one. If its data is not current, stale has the reason and
-// the age. While a view loads, frame is the previous page, for the parts that all views have.
+function withoutQuorum(page) {
+  if (!page || !lacksQuorum(page)) return undefined;
+  const time = Date.parse(page.summary.first.since) || lastSeenQuorum;
+  const message = 'The peers have no quorum, so nothing new is recorded. Hosts and workloads may have failed since then.';
+  return {message, time, age: time && page.time - time, verdictIsCurrent: true};
+}
+
+function dataAge(page, {received}) {
+  const time = withoutQuorum(page)?.time ?? page.time;
+  return {time, age: page.time - time + elapsedSince(received)};
+}
+
+// currentState returns the page of the open view, if there is one. If its data is not current, stale has the reason, and
+// the data's time and age if they are known. While a view loads, frame is the previous page, for what all views have.
 function currentState() {
-  if (report) return {page: report, frame: report};
+  if (report) return {page: report, frame: report, stale: withoutQuorum(report)};
   const answer = answers.get(queryString(updates.query));
   const late = elapsedSince(updates.answered && answer ? answer.received : updates.started) > STALE_AFTER;
   if (lastFailure || late) {
     const message = lastFailure?.message ?? 'The console is waiting for an answer.';
     const page = answer && withExtras(answer);
-    return {page, frame: page ?? lastAnswer?.page, stale: {message, reason: lastFailure?.reason, age: answer && elapsedSince(answer.received)}};
+    return {page, frame: page ?? lastAnswer?.page, stale: {message, ...page && dataAge(page, answer)}};
   }
   const page = updates.answered && answer ? withExtras(answer) : null;
-  return {page, frame: page ?? (lastAnswer && elapsedSince(lastAnswer.received) <= STALE_AFTER ? lastAnswer.page : null)};
+  const frame = page ?? (lastAnswer && elapsedSince(lastAnswer.received) <= STALE_AFTER ? lastAnswer.page : null);
+  return {page, frame, stale: withoutQuorum(page)};
 }

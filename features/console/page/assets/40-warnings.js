@@ -7,8 +7,16 @@ const severityOf = warning => SEVERITIES.find(([level]) => level === warning.sev
 const allWarnings = page => page.summary?.warnings?.flatMap(group => group.items) ?? [];
 const nextStep = text => text && html('p', {class: 'step'}, html('strong', {}, 'Next step: '), withCode(text));
 
+// subjectLink leads to the workload that a subject such as "Deployment shop/web" names.
+function subjectLink({subject = ''}) {
+  const [, word, namespace, name] = subject.match(/^(\w+) ([a-z0-9-]+)\/([a-z0-9.-]+)$/) ?? [];
+  const kind = WORKLOAD_KINDS.find(known => known.toLowerCase() === word?.toLowerCase());
+  return kind && [muted(' · '), link(workloadRoute({namespace, kind, name}), `Open ${name}`)];
+}
+
 function warningLine(page, warning) {
-  return html('p', {}, warning.host && [hostLink(page, warning.host), ': '], withCode(warning.message), warning.since && muted(' · began ', ago(page, warning.since)));
+  return html('p', {}, warning.host && [hostLink(page, warning.host), ': '], withCode(warning.message),
+    warning.since && muted(' · began ', ago(page, warning.since)), subjectLink(warning));
 }
 
 // warningCard shows warnings that have the same code and severity. Of the total, unlisted are not in the page's data.
@@ -26,13 +34,16 @@ function warningCard(page, items, total = items.length, unlisted = 0) {
     sameStep && nextStep(first.nextStep));
 }
 
-function warningsPanel(page) {
-  const groups = page.summary?.warnings ?? [];
+// warningsPanel does not repeat a warning that is shown above it, except as the result of a filter.
+function warningsPanel(page, shown) {
+  const all = page.summary?.warnings ?? [];
+  const isShown = ({total, items: [only]}) => shown && total === 1 && only.code === shown.code && only.severity === shown.severity;
+  const groups = route.q || route.severity ? all : all.filter(group => !isShown(group));
   const cards = groups.flatMap(group => {
     const items = matching(group.items).filter(warning => passes('severity', warning.severity));
     return items.length ? [warningCard(page, items, group.total, group.total - group.items.length)] : [];
   });
-  return groups.length > 0 && panel('warnings', 'Warnings', filterSelect('severity', 'Severity', [['', 'All'], ...SEVERITIES]), cards.length ? cards : note('No warnings match.'));
+  return groups.length > 0 && panel('warnings', groups.length < all.length ? 'Other warnings' : 'Warnings', filterSelect('severity', 'Severity', [['', 'All'], ...SEVERITIES]), cards.length ? cards : note('No warnings match.'));
 }
 
 function gapsNotice(page) {

@@ -10,9 +10,11 @@ function overviewExtras({site, summary}) {
   return [site && summary?.nodes?.total <= MAX_OVERVIEW_NODES && 'hosts', summary?.workloads?.total <= MAX_OVERVIEW_WORKLOADS && 'workloads'].filter(Boolean);
 }
 
+const hasVerdict = stale => !stale || stale.verdictIsCurrent;
+
 // verdictOf never calls a site well whose data is stale or incomplete.
 function verdictOf(page, stale) {
-  if (stale || !page?.summary?.verdict) return {level: 'unknown', headline: 'The current state is unknown'};
+  if (!hasVerdict(stale) || !page?.summary?.verdict) return {level: 'unknown', headline: 'The current state is unknown'};
   const {verdict, headline} = page.summary;
   if (verdict === 'ok' && page.gaps?.length) return {level: 'unknown', headline: 'No problems found, but data is missing'};
   return {level: verdict, headline};
@@ -27,11 +29,11 @@ function originOf(page) {
 
 function verdictCard(page, stale) {
   const {level, headline} = verdictOf(page, stale);
-  const first = !stale && page.summary?.first;
+  const first = hasVerdict(stale) && page.summary?.first;
   return html('section', {id: 'verdict', class: `panel ${level}`, 'aria-label': 'Verdict'},
     html('h1', {}, badge(level, headline)),
     html('p', {id: 'origin', class: 'muted'}, originOf(page)),
-    first && html('div', {id: 'first'}, html('h2', {}, muted('Do this first: '), first.title), warningLine(page, first), nextStep(first.nextStep)));
+    first && html('div', {id: 'first'}, html('h2', {}, muted('Start here: '), first.title), warningLine(page, first), nextStep(first.nextStep)));
 }
 
 function countBadge({well, total}, stale) {
@@ -79,8 +81,8 @@ function namespacesPanel(page) {
 
 function overviewView(page, stale) {
   return [
-    verdictCard(page, stale), countTiles(page, stale), gapsNotice(page), deniedNotice(page), warningsPanel(page), rackCards(page),
+    verdictCard(page, stale), countTiles(page, stale), gapsNotice(page), warningsPanel(page, hasVerdict(stale) && page.summary?.first), rackCards(page),
     html('div', {class: 'columns'}, namespacesPanel(page), operationsPanel(page)),
-    !page.site && page.workloads && workloadsPanel(page, null),
+    !page.site && page.workloads && workloadsPanel(page, null), deniedNotice(page),
   ];
 }

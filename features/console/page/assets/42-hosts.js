@@ -5,11 +5,21 @@ const hasProblem = host => isProblem(hostLevel(host));
 const hostState = host => [badge(host.level, host.state), host.cordoned && muted(' cordoned')];
 const formatPods = pods => pods ? [`${formatCount(pods.used)} `, muted(`/ ${formatCount(pods.total)}`)] : unknownValue;
 
+// totalLoad adds up the nodes that were measured.
+function totalLoad(nodes) {
+  const total = field => nodes.some(node => node[field]) ? {used: sum(nodes, node => node[field]?.used), total: sum(nodes, node => node[field]?.total)} : undefined;
+  return {cpu: total('cpu'), memory: total('memory'), pods: total('pods')};
+}
+
 function racksOf(nodes) {
-  return [...Map.groupBy(nodes, node => node.rack ?? '')].map(([name, members]) => {
-    const total = field => ({used: sum(members, node => node[field]?.used), total: sum(members, node => node[field]?.total)});
-    return {name, nodes: members, problems: members.filter(hasProblem).length, cpu: total('cpu'), memory: total('memory'), pods: total('pods')};
-  });
+  return [...Map.groupBy(nodes, node => node.rack ?? '')]
+    .map(([name, members]) => ({name, nodes: members, problems: members.filter(hasProblem).length, ...totalLoad(members)}));
+}
+
+function loadFacts(nodes) {
+  const {cpu, memory, pods} = totalLoad(nodes);
+  return html('div', {id: 'facts', class: 'panel'},
+    facts([['Nodes', formatCount(nodes.length)], ['CPU', meter(cpu, formatCores)], ['Memory', meter(memory, formatBytes)], ['Pods', formatPods(pods)]]));
 }
 
 function hostColumns(...specific) {
@@ -41,13 +51,13 @@ function peersPanel(page) {
   }));
 }
 
-function racksPanel(nodes) {
+function racksPanel(nodes, stale) {
   const [cpu, memory, pods] = loadColumns();
   return nodes.some(node => node.rack) && panel('racks', 'Racks', null, table({
     id: 'racks', label: 'Racks', rows: racksOf(nodes), keyOf: rack => rack.name, sortBy: 'State', pageSize: 8,
     columns: [
       {title: 'Rack', width: 14, value: rack => rack.name, cell: rack => rack.name ? link(withFilter({rack: rack.name}), rack.name) : muted('Without a rack')},
-      {title: 'State', width: 24, descending: true, value: rack => rack.problems, cell: rack => countBadge({well: rack.nodes.length - rack.problems, total: rack.nodes.length})},
+      {title: 'State', width: 24, descending: true, value: rack => rack.problems, cell: rack => countBadge({well: rack.nodes.length - rack.problems, total: rack.nodes.length}, stale)},
       {title: 'Nodes', width: 8, descending: true, value: rack => rack.nodes.length, cell: rack => formatCount(rack.nodes.length)},
       cpu, memory, {...pods, width: 22},
     ],
@@ -68,8 +78,8 @@ function risksPanel(page) {
   return risks?.messages && panel('risks', 'Hosts that a replicated workload depends on', checked(page, risks.checked), html('div', {class: 'text'}, bullets(risks.messages)));
 }
 
-function hostsView(page) {
+function hostsView(page, stale) {
   return [heading('Hosts'), notices(page), page.hosts
-    ? [peersPanel(page), racksPanel(matching(page.hosts.nodes)), nodesPanel(page.hosts), risksPanel(page)]
+    ? [page.hosts.nodes && loadFacts(page.hosts.nodes), peersPanel(page), racksPanel(matching(page.hosts.nodes), stale), nodesPanel(page.hosts), risksPanel(page)]
     : missing(page, 'The state of the hosts')];
 }

@@ -25,7 +25,8 @@ function historyPanel(page, {history: samples = [], milliCPU, memoryBytes}) {
   const range = {start: Math.max(page.time - DAY, Math.min(page.time - HOUR, samples[0]?.time ?? Infinity)), end: Math.ceil(page.time / MINUTE) * MINUTE};
   range.start = Math.floor(range.start / MINUTE) * MINUTE;
   const gaps = samples.slice(1).map((sample, i) => sample.time - samples[i].time).sort((a, b) => a - b);
-  const shared = {series: [{name: route.name, samples}], range, interval: Math.max(MINUTE, gaps[gaps.length >> 1] ?? 0)};
+  // The samples are not evenly spaced, and a slightly late one is no gap.
+  const shared = {series: [{name: route.name, samples}], range, interval: 1.3 * Math.max(MINUTE, gaps[gaps.length >> 1] ?? 0)};
   return panel('history', 'Load during the last day', null, html('div', {class: 'charts'},
     lineChart({...shared, title: 'CPU', field: 'milliCPU', capacity: milliCPU, format: formatCores, base: 10}),
     lineChart({...shared, title: 'Memory', field: 'memoryBytes', capacity: memoryBytes, format: formatBytes, base: 2})));

@@ -50,7 +50,7 @@ function workloadView(page) {
   if (page.static) return [top, summary, html('div', {class: 'panel'}, needsConsole("a workload's pods, events and logs, or why it waits"))];
   return [
     top, summary, whyPanel(page, detail.why),
-    (workload || detail.pods) && podsPanel(page, detail, textColumn('Host', 18, 'node', pod => hostLink(page, pod.node))),
+    (workload || detail.pods) && podsPanel(page, detail, textColumn('Host', 18, 'node', pod => hostLink(page, pod.node) ?? unknownValue)),
     eventsPanel(page, detail.events), logs && logsPanel(),
   ];
 }

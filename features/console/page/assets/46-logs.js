@@ -15,8 +15,8 @@ function logLine(line) {
   if (describedLines.get(line)?.zone !== preferences.zone) {
     const {time, pod, container, text = '', notice} = line;
     describedLines.set(line, {zone: preferences.zone, description: html('div', {key: `${time} ${pod} ${container} ${notice}`},
-      time && muted(`${formatTime(time)} `), pod && html('span', {class: 'source'}, container ? `${pod}/${container} ` : `${pod} `),
-      notice ? badge('warning', notice) : highlighted(text.replace(TERMINAL_COLORS, '')))});
+      time && muted(`${formatTime(time)} `), pod && !notice && html('span', {class: 'source'}, container ? `${pod}/${container} ` : `${pod} `),
+      notice ? html('strong', {class: 'remark'}, notice) : highlighted(text.replace(TERMINAL_COLORS, '')))});
   }
   return describedLines.get(line).description;
 }

@@ -65,8 +65,9 @@ function timelineView(page) {
   ];
   return [
     heading('Timeline', !page.static && checked(page, page.timeline.checked), filterSelect('period', 'Period', PERIODS, DEFAULT_PERIOD)), notices(page),
-    page.site && !route.namespace && panel('charts', 'Control plane', null, html('div', {class: 'charts'}, METRICS.map(chart))),
-    panel('entries', 'Entries', tools, rows.length > 0 && activityLanes(rows, range, onSelect), table(spec), omitted(more),
-      note(coverage(entries), 'A change appears only if the audit policy includes it.')),
+    page.site && !route.namespace && panel('charts', 'Control plane', !page.static && muted('At most one day; a report has a week'), html('div', {class: 'charts'}, METRICS.map(chart))),
+    panel('entries', 'Entries', tools, rows.length > 0 && activityLanes(rows, range, onSelect), table(spec),
+      omitted(more, 'They are older. Choose a namespace, or write a report with `kubectl tripod report`.'),
+      note(!more && coverage(entries), 'A change appears only if the audit policy includes it.')),
   ];
 }

@@ -41,14 +41,14 @@ function pageHeader(state) {
 function staleBanner({page, stale}) {
   return html('aside', {id: 'stale', 'aria-label': 'Stale data'},
     html('p', {}, badge('warning', page ? 'Stale data' : 'No data'),
-      page && ` This page was last updated ${formatDuration(stale.age)} ago, at ${formatZonedTime(page.time)}.`),
+      page && (stale.time ? ` It was last current ${formatDuration(stale.age)} ago, at ${formatZonedTime(stale.time)}.` : ' Its age is not known.')),
     html('p', {role: 'alert'}, withCode(capitalize(stale.message))));
 }
 
 function verdictStrip(page) {
   const {level, headline} = verdictOf(page);
   return html('aside', {id: 'strip', class: level, 'aria-label': 'Verdict'}, link({view: 'overview'}, badge(level, headline)),
-    page.summary?.first && html('span', {}, muted('Do this first: '), page.summary.first.title));
+    page.summary?.first && html('span', {}, muted('Start here: '), page.summary.first.title));
 }
 
 function pageFooter() {
@@ -74,7 +74,7 @@ function render() {
   const title = printable(joinParts(route.name ?? currentView()?.title, verdict?.headline, 'Tripod'));
   if (document.title !== title) document.title = title;
   patch(byId('app'),
-    html('div', {id: 'top'}, pageHeader(state), stale ? staleBanner(state) : frame && route.view !== 'overview' && verdictStrip(frame)),
+    html('div', {id: 'top'}, pageHeader(state), stale && staleBanner(state), frame && hasVerdict(stale) && route.view !== 'overview' && verdictStrip(frame)),
     html('main', {id: 'main', tabindex: -1, class: stale && 'stale'}, html('div', {key: subjectOf(route), class: 'view'}, viewContent(state))),
     pageFooter());
   scrollLogs();
