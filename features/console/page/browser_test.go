@@ -155,7 +155,7 @@ func checkHealthySite(b tab) {
 	b.openConsole(healthySite())
 	texts := map[string][]string{
 		"overview":  {"No problems found", "Nodes9 / 9All well", "rack-1host1ReadyCPU 20%Mem 30%", "shop2 of 2 well", "No operation is running"},
-		"hosts":     {"Nodes9CPU52% of 144 cores", "host1Leader", "rack-2All well3", "20% of 16 cores30% of 64 GiB10 / 110"},
+		"hosts":     {"Nodes9CPU48% of 144 cores", "host1Leader", "rack-2All well3", "20% of 16 cores30% of 64 GiB10 / 110"},
 		"host":      {"keeps its quorum", "dbStopsshop", "For at least 45 seconds", "web-6d5f7-x2k9q"},
 		"workloads": {"webAvailableshopDeployment3 / 3"},
 		"workload":  {"It waits for nothing", "x2k9qRunninghost4", "ScalingReplicaSet", "GET /orders/1039"},

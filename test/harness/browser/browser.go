@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -71,6 +72,9 @@ func (b Browser) startDriver(options Options) (port int) {
 	if options.Command != nil {
 		driver = options.Command(args...)
 	}
+	// The kernel sends Pdeathsig when the parent thread ends, and a Dial into another namespace ends a thread that is not locked.
+	runtime.LockOSThread()
+	b.t.Cleanup(runtime.UnlockOSThread)
 	driver.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	output, err := driver.StdoutPipe()
 	b.check(err)

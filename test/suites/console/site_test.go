@@ -9,7 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 
 	"k8s.io/client-go/tools/clientcmd"
@@ -96,6 +98,10 @@ func (s site) startConsole(t *testing.T, kubeconfig []byte) string {
 	testbed.Must(t, clientcmd.WriteToFile(*config, path))
 
 	command := s.onSwitch("kubectl", "tripod", "console", "--kubeconfig", path, "--port", "0")
+	// The console dies with this thread, which Fleet.Dial must therefore not take.
+	runtime.LockOSThread()
+	t.Cleanup(runtime.UnlockOSThread)
+	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var messages strings.Builder
 	command.Stderr = &messages
 	output, err := command.StdoutPipe()

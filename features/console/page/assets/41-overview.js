@@ -60,7 +60,7 @@ function rackCards(page) {
   const nodes = page.hosts?.nodes ?? [];
   if (!nodes.length || nodes.length > MAX_OVERVIEW_NODES) return null;
   const row = node => html('li', {key: node.name},
-    link(hostRoute(node.name), node.name), badge(hostLevel(node), isProblem(node.level) || !node.problems ? node.state : 'Warning'),
+    link(hostRoute(node.name), node.name), badge(hostLevel(node), isProblem(node.level) || !node.problems ? node.state : 'Problem'),
     html('span', {}, muted('CPU '), meter(node.cpu)), html('span', {}, muted('Mem '), meter(node.memory)));
   const card = rack => html('div', {key: rack.name, class: 'rack'}, html('h3', {}, rack.name || 'Without a rack'), html('ul', {}, rack.nodes.map(row)));
   const racks = racksOf(matching(nodes));
