@@ -33,7 +33,7 @@ func consoleCommand(source apiSource) *cobra.Command {
 			"colleague.\n\n" +
 			"The whole site needs the ClusterRole " + inspectapi.ViewerRole + ". Without it, you see\n" +
 			"the namespaces in which you may list objects.",
-		Example:           "  kubectl tripod console\n  kubectl tripod console --port 0 'http://127.0.0.1:8470/#/hosts'",
+		Example:           "  kubectl tripod console\n  kubectl tripod console --port 0 'http://127.0.0.1:8470/#view=hosts'",
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {

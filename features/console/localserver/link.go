@@ -11,7 +11,7 @@ func RouteOf(link string) (string, error) {
 	parsed, err := url.Parse(link)
 	if err != nil || parsed.Scheme != "http" && !strings.HasPrefix(link, "#") {
 		// The error does not quote the link, which may hold a token.
-		return "", fmt.Errorf("the argument is not a link to a console: give the whole address in quotes, as in 'http://127.0.0.1:%d/#/hosts'", DefaultPort)
+		return "", fmt.Errorf("the argument is not a link to a console: give the whole address in quotes, as in 'http://127.0.0.1:%d/#view=hosts'", DefaultPort)
 	}
 	route := parsed.EscapedFragment()
 	if strings.HasPrefix(route, "token=") {

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/diagnostics/hostdiagnostics"
@@ -29,27 +31,31 @@ func (f fakeHosts) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, syscall.ECONNREFUSED
 }
 
-func TestCollector_ListsWhatIsMissing(t *testing.T) {
-	site := brokenSite()
-	in := Input{Status: site.Status, Warnings: []health.Warning{{Code: health.QuorumLost}}}
-	Collector{
-		Hosts:        hostclient.Hosts{Peers: []hostclient.Host{{Name: "host1", Self: true}, {Name: "host2"}, {Name: "host3"}}, Nodes: hostclient.Nodes(site.Nodes)},
-		LocalHistory: func() timeline.History { return timeline.History{} },
-		Target: fakeHosts{
-			"host2" + TimelineRoute.Path:                 `{"entries":[{"kind":"oom"}]}`,
-			"host1" + hostdiagnostics.WarningsRoute.Path: `[{"code":"quorum-lost"},{"code":"new-code","host":"host5"}]`,
-			"host2" + hostdiagnostics.WarningsRoute.Path: `null`,
-			"host4" + hostdiagnostics.WarningsRoute.Path: `[{"code":`,
-		}.target,
-	}.Complete(t.Context(), &in)
+func TestCollectHistory_NamesTheSilentPeer(t *testing.T) {
+	hosts := fakeHosts{"host2" + timelineRoute.Path: `{"entries":[{"kind":"oom"}]}`}
+	peers := []hostclient.Host{{Name: "host1", Self: true}, {Name: "host2"}, {Name: "host3"}}
+	got := collectHistory(t.Context(), hosts.target, peers, "host1", func() timeline.History { return timeline.History{} })
+	if len(got.samples) != 2 || len(got.entries) != 1 || !slices.EqualFunc(got.gaps, []string{"peer host3"}, strings.Contains) {
+		t.Errorf("got %+v, want the histories of host1 and host2, and a gap for host3", got)
+	}
+}
 
-	if want := []health.Warning{{Code: health.QuorumLost}, {Code: "new-code", Host: "host1"}}; !slices.Equal(in.Warnings, want) {
-		t.Errorf("got warnings %+v, want %+v", in.Warnings, want)
+func TestCollectNodeWarnings_NamesTheFirstSilentNode(t *testing.T) {
+	var nodes []*corev1.Node
+	for _, name := range []string{"host1", "host2", "host3", "host4", "host5"} {
+		nodes = append(nodes, newSite(name, "").nodes...)
 	}
-	if len(in.Histories) != 2 || len(in.Histories["host2"].Entries) != 1 {
-		t.Errorf("got histories %+v, want those of host1 and host2", in.Histories)
+	nodes[2].Status.Conditions = nil
+	hosts := fakeHosts{
+		"host1" + hostdiagnostics.WarningsRoute.Path: `[{"code":"quorum-lost"},{"code":"new-code","host":"host5"}]`,
+		"host2" + hostdiagnostics.WarningsRoute.Path: `null`,
+		"host4" + hostdiagnostics.WarningsRoute.Path: `[{"code":`,
 	}
-	if want := []string{"peer host3", "2 of 5 nodes, starting with host4", "API server is not running"}; !slices.EqualFunc(in.Gaps, want, strings.Contains) {
-		t.Errorf("got gaps %q, want %q", in.Gaps, want)
+	got, gap := collectNodeWarnings(t.Context(), hosts.target, nodes, []health.Warning{{Code: health.QuorumLost}})
+	if want := []health.Warning{{Code: "new-code", Host: "host1"}}; !slices.Equal(got, want) {
+		t.Errorf("got warnings %+v, want %+v", got, want)
+	}
+	if want := "2 of 5 nodes, starting with host4"; !strings.Contains(gap, want) {
+		t.Errorf("got the gap %q, want %q", gap, want)
 	}
 }

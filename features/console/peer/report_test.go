@@ -1,77 +1,61 @@
 package peer
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 )
 
-func render(t *testing.T, in Input, redact func(string) string) []byte {
+func reportOf(t *testing.T, site *testSite) consoleapi.Page {
+	return buildReport(t.Context(), reportParts(site.sources()), site.status)
+}
+
+// render returns the data that the report's page embeds.
+func render(t *testing.T, site *testSite, redact func(string) string, redactionErr error) string {
 	t.Helper()
-	var page bytes.Buffer
-	check(t, Write(&page, in, redact))
-	return page.Bytes()
+	html, err := renderReport(reportOf(t, site), redact, redactionErr)
+	check(t, err)
+	_, data, _ := strings.Cut(string(html), `type="application/json">`)
+	data, _, _ = strings.Cut(data, "</script>")
+	check(t, json.Unmarshal([]byte(data), &consoleapi.Page{}))
+	return data
 }
 
-func TestWrite_RedactsFreeTextButNotConstants(t *testing.T) {
-	in := siteWithText("hunter2")
-	page := string(render(t, in, strings.NewReplacer("hunter2", "x", "change", "x").Replace))
-	if i := strings.Index(page, "hunter2"); i >= 0 {
-		t.Errorf("got the secret after %q, want it redacted", page[i-40:i])
-	}
-	if !strings.Contains(page, `"kind":"change"`) {
-		t.Error("the kind was redacted, want it unchanged")
-	}
-	if !reflect.DeepEqual(in, siteWithText("hunter2")) {
-		t.Error("Write modified its input")
-	}
+func TestReport_RedactsFreeTextButNotConstants(t *testing.T) {
+	site := newSite("hunter2", "hunter2")
+	site.addTeam(t, "hunter2", 0)
+	site.status.Version, site.status.ClusterID = "hunter2", "hunter2"
+	site.status.Health = []health.Warning{health.New("hunter2", "hunter2", "hunter2").WithSubject("hunter2").WithNextStep("hunter2")}
+	wantContains(t, render(t, site, strings.NewReplacer("hunter2", "x", "exit", "x", "Deployment", "x").Replace, nil), map[string]bool{
+		"hunter2": false, `"kind":"exit"`: true, `"kind":"Deployment"`: true,
+		`"x-deployments"`: true, `"x-persistentvolumeclaims"`: true, `"x-rack"`: true, `"trash"`: true, `"ceph"`: true, `"operations"`: true,
+	})
+	wantContains(t, render(t, site, strings.Clone, nil), map[string]bool{`"nextStep":"hunter2"`: true}) // The sources are unchanged.
 }
 
-func siteWithBackups(claim string) Input {
-	in := healthySite(1)
-	in.Status.Backup = &sitebackup.Status{Volumes: []sitebackup.VolumeStatus{
-		{Claim: sitebackup.Claim{Namespace: "shop", Name: claim}, Outcome: sitebackup.Failed, LastGood: reportTime.Add(-5 * time.Hour)},
-	}}
-	return in
+func TestReport_OmitsDetailsIfSecretsAreUnreadable(t *testing.T) {
+	site := newSite("host1", "hunter2")
+	site.addTeam(t, "red", 0)
+	site.warn(health.NodeNotReady, "hunter2")
+	wantContains(t, render(t, site, strings.Clone, errors.New("the KMS is down")), map[string]bool{"hunter2": false, "It failed": true, "the KMS is down": true})
 }
 
-func TestWrite_RedactsTheNamesOfVolumes(t *testing.T) {
-	page := string(render(t, siteWithBackups("hunter2"), strings.NewReplacer("hunter2", "x").Replace))
-	if want := `{"name":"shop/x","outcome":"failed","lastGood":`; !strings.Contains(page, want) {
-		t.Errorf("got a page without %s", want)
-	}
+func TestReport_WarningWithUnencodableTime(t *testing.T) {
+	site := newSite("host1", "")
+	site.warn(health.NodeNotReady, "from a node")
+	site.status.Health[0].Since = time.Date(12000, 1, 1, 0, 0, 0, 0, time.UTC)
+	wantContains(t, render(t, site, strings.Clone, nil), map[string]bool{`"message":"from a node"`: true})
 }
 
-func TestWrite_OmitsDetailsIfSecretsAreUnreadable(t *testing.T) {
-	in := brokenSite()
-	in.Warnings[0].Message, in.Histories["host1"].Entries[0].Message = "hunter2", "The upgrade stopped: hunter2"
-	in.RedactionError = errors.New("the KMS is down")
-	page := string(render(t, in, strings.Clone))
-	for text, want := range map[string]bool{"hunter2": false, "The upgrade stopped": true, "the KMS is down": true} {
-		if got := strings.Contains(page, text); got != want {
-			t.Errorf("the page contains %q: got %t, want %t", text, got, want)
-		}
-	}
-}
-
-func TestWrite_WarningWithUnencodableTime(t *testing.T) {
-	in := brokenSite()
-	check(t, json.Unmarshal([]byte(`{"message": "from a node", "since": "2030-01-02T03:04:05+24:00"}`), &in.Warnings[0]))
-	if !bytes.Contains(render(t, in, strings.Clone), []byte(`"message":"from a node"`)) {
-		t.Error("got a page without its data, want the warning without its time")
-	}
-}
-
-func TestNodeRow_NotShownAsHealthyWithoutQuorum(t *testing.T) {
-	in := healthySite(1)
-	in.Status.Ready = false
-	if got := nodeRow(in.Nodes[0], in); got.Level == levelOK || got.State != "Last seen Ready" {
+func TestReport_NodeIsNotShownAsHealthyWithoutQuorum(t *testing.T) {
+	site := newSite("host1", "")
+	site.status.Ready = false
+	if got := reportOf(t, site).Hosts.Nodes[0]; got.Level == consoleapi.LevelOK || got.State != "Last seen Ready" {
 		t.Errorf("got %+v, want the state marked as outdated", got)
 	}
 }

@@ -1,146 +1,257 @@
 package peer
 
 import (
-	"fmt"
-	"math"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apiserver/pkg/authentication/user"
+	"k8s.io/apiserver/pkg/authorization/authorizer"
+	"k8s.io/apiserver/pkg/endpoints/request"
 
-	"github.com/tripod-cluster/tripod/api/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/features/console/consoleapi"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
+	"github.com/tripod-cluster/tripod/features/diagnostics/redact"
+	"github.com/tripod-cluster/tripod/features/disks/trashapi"
+	"github.com/tripod-cluster/tripod/features/usage"
+	"github.com/tripod-cluster/tripod/features/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
-var reportTime = time.Date(2026, 12, 30, 12, 0, 0, 0, time.UTC)
-
-const minutesPerWeek = 7 * 24 * 60
-
-func minutesAgo(n int) time.Time { return reportTime.Add(-time.Duration(n) * time.Minute) }
-
-func addEntries(in Input, entries ...timeline.Entry) {
-	history := in.Histories["host1"]
-	history.Entries = append(history.Entries, entries...)
-	in.Histories["host1"] = history
+// failer is a *testing.T or a *rapid.T.
+type failer interface {
+	Helper()
+	Fatal(...any)
 }
 
-func addWarning(in *Input, code health.Code, host, message string) {
-	w := health.New(code, host, message)
-	w.Since = minutesAgo(180)
-	in.Warnings = append(in.Warnings, w)
-}
-
-func resources(millicores, bytes int) corev1.ResourceList {
-	return corev1.ResourceList{"cpu": *resource.NewMilliQuantity(int64(millicores), ""), "memory": *resource.NewQuantity(int64(bytes), ""), "pods": resource.MustParse("110")}
-}
-
-func weekOfSamples(offset float64) []timeline.Sample {
-	samples := make([]timeline.Sample, minutesPerWeek)
-	for i := range samples {
-		load := 2 + offset + math.Sin(float64(i)/229) + math.Sin(float64(i)/37+offset)/3
-		samples[i] = timeline.Sample{Time: minutesAgo(minutesPerWeek - i).Unix(), APIMillis: math.Round(9 * load), FsyncMillis: math.Round(20+8*load) / 10, MemoryBytes: int64(240+30*offset+12*load) << 20}
+func check(t failer, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
-	return samples
 }
 
-func healthySite(nodes int) Input {
-	in := Input{
-		Time: reportTime, Status: peer.Status{Name: "host1", Leader: "host1", Ready: true, Version: "0.2.0", ClusterID: "5c1e9a40"},
-		PodCounts: map[string]int{}, Usage: map[string]corev1.ResourceList{}, Histories: map[string]timeline.History{},
+// testSite provides all sources. The user "viewer" may see the site, and "ann" has the grants.
+type testSite struct {
+	mu sync.Mutex
+	// quote is in every text that can quote another program.
+	quote      string
+	status     peer.Status
+	nodes      []*corev1.Node
+	namespaces []*corev1.Namespace
+	pods       []*podtable.Row
+	stored     map[string]*mvccpb.KeyValue
+	revision   int64
+	usage      usage.Snapshot
+	backups    sitebackup.Status
+	entries    []timeline.Entry
+	// grants has "VERB NAMESPACE RESOURCE".
+	grants     map[string]bool
+	secrets    []string
+	secretsErr error
+	trashCalls atomic.Int64
+}
+
+func newSite(host, quote string) *testSite {
+	node := &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}}}
+	node.Name, node.Labels = host, map[string]string{rackLabel: host + "-rack"}
+	return &testSite{
+		quote: quote, nodes: []*corev1.Node{node}, stored: map[string]*mvccpb.KeyValue{}, grants: map[string]bool{},
+		status: peer.Status{Name: host, Leader: host, Ready: true, Peers: []peer.PeerStatus{{Name: host, Voter: true, Reachable: true, Leader: true}}},
+		usage:  usage.Snapshot{Pools: []usage.Pool{{Node: host, Name: "default"}}},
 	}
-	for i := range nodes {
-		name, address := fmt.Sprint("host", i+1), fmt.Sprintf("10.20.%d.%d", i/200, 11+i%200)
-		node := &corev1.Node{Status: corev1.NodeStatus{
-			Capacity: resources(16000, 64<<30), Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}},
-			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
-		}}
-		node.Name = name
-		in.Nodes = append(in.Nodes, node)
-		in.PodCounts[name], in.Usage[name] = 10+i*7%40, resources(160*(20+i*37%60), (64<<30)/100*(30+i*23%50))
-		if i < 3 {
-			in.Status.Peers = append(in.Status.Peers, peer.PeerStatus{Name: name, Address: address, Version: "0.2.0", Voter: true, Reachable: true, Leader: i == 0, DiskFree: int64(180+i*9) << 30})
-			in.Histories[name] = timeline.History{Samples: weekOfSamples(float64(2 - i))}
+}
+
+func (s *testSite) put(t failer, resource string, object metav1.Object) {
+	encoded, err := json.Marshal(object)
+	check(t, err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := "/registry/" + resource + "/" + object.GetNamespace() + "/" + object.GetName()
+	s.revision++
+	s.stored[key] = &mvccpb.KeyValue{Key: []byte(key), Value: encoded, ModRevision: s.revision}
+}
+
+func objectMeta(namespace, name string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(namespace + "/" + name)}
+}
+
+func (s *testSite) putDeployment(t failer, namespace, name string, ready int32) {
+	s.put(t, "deployments", &appsv1.Deployment{
+		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: objectMeta(namespace, name),
+		Spec: appsv1.DeploymentSpec{Selector: &metav1.LabelSelector{}}, Status: appsv1.DeploymentStatus{ReadyReplicas: ready},
+	})
+}
+
+// addTeam adds a namespace with the Deployment web. Every other object has the text NAMESPACE-RESOURCE.
+func (s *testSite) addTeam(t failer, namespace string, ready int32) {
+	host := s.nodes[0].Name
+	s.namespaces = append(s.namespaces, &corev1.Namespace{ObjectMeta: objectMeta("", namespace)})
+	s.putDeployment(t, namespace, "web", 1)
+	s.putDeployment(t, namespace, namespace+"-deployments", ready)
+	pod := &corev1.Pod{ObjectMeta: objectMeta(namespace, namespace+"-pods"), Spec: corev1.PodSpec{NodeName: host}}
+	pod.Labels = map[string]string{"pod-template-hash": "1"}
+	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web-1", Controller: new(true)}}
+	s.pods = append(s.pods, podtable.FromPod(pod))
+	s.put(t, "events", &corev1.Event{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Event"}, ObjectMeta: objectMeta(namespace, "e"),
+		InvolvedObject: corev1.ObjectReference{Kind: "Deployment", Name: "web"}, Message: namespace + "-events",
+	})
+	pvc := &corev1.PersistentVolumeClaim{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"}, ObjectMeta: objectMeta(namespace, namespace+"-persistentvolumeclaims"),
+		Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
+	}
+	s.put(t, "persistentvolumeclaims", pvc)
+	s.usage.Volumes = append(s.usage.Volumes, usage.Volume{UID: pvc.UID, Node: host, Fill: usage.Fill{UsedBytes: 10, CapacityBytes: 100}})
+	s.backups.Volumes = append(s.backups.Volumes, sitebackup.VolumeStatus{UID: string(pvc.UID), Outcome: sitebackup.Saved, Reason: s.quote})
+	s.entries = append(s.entries,
+		timeline.Entry{Kind: timeline.KindExit, Namespace: namespace, NamespaceUID: "/" + namespace, Object: namespace + "-pods", Message: namespace + "-events"},
+		timeline.Entry{Kind: timeline.KindExit, Namespace: namespace, NamespaceUID: "an earlier one", Message: "It failed: " + s.quote})
+}
+
+func (s *testSite) Latest(context.Context) (usage.Snapshot, error) { return s.usage, nil }
+
+func (s *testSite) NodeHistory(context.Context, string) ([]usage.Load, error) {
+	return []usage.Load{{MilliCPU: 1}}, nil
+}
+
+func (s *testSite) read(_ context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found := &pb.RangeResponse{}
+	for _, key := range slices.Sorted(maps.Keys(s.stored)) {
+		if key >= string(r.Key) && key < string(r.RangeEnd) {
+			found.Kvs = append(found.Kvs, s.stored[key])
 		}
 	}
-	addEntries(in,
-		timeline.Entry{Time: minutesAgo(8123), Kind: timeline.KindUpgrade, Object: "cluster", Message: "The upgrade to 0.2.0 finished"},
-		timeline.Entry{Time: minutesAgo(8011), Kind: timeline.KindElection, Object: "peer host1", Message: "host1 is the leader in term 7"},
-		timeline.Entry{Time: minutesAgo(4242), Kind: timeline.KindChange, Object: "configmaps shop/settings", Message: "Updated", User: "deployer"},
-		timeline.Entry{Time: minutesAgo(1507), Kind: timeline.KindChange, Object: "deployments shop/web", Message: "Patched scale", User: "admin"})
-	return in
+	return found, nil
 }
 
-func loseNode(in Input, node *corev1.Node) {
-	node.Status.Conditions[0].Status = corev1.ConditionUnknown
-	delete(in.Usage, node.Name)
-	delete(in.PodCounts, node.Name)
-	addEntries(in, timeline.Entry{Time: minutesAgo(180), Kind: timeline.KindNode, Warning: true, Object: "node " + node.Name, Message: "The node was lost"})
-}
-
-func brokenSite() Input {
-	in := healthySite(5)
-	loseNode(in, in.Nodes[2])
-	in.Nodes[2].Spec.Taints = []corev1.Taint{fencednode.Taint()}
-	in.Status.Peers[2].Reachable, in.Status.Peers[2].DiskFree = false, 0
-	in.Status.Peers[1].DiskFree = 90 << 20
-	in.Usage["host4"] = resources(13000, 62<<30)
-	delete(in.Histories, "host3")
-	in.Gaps = []string{"The charts of peer host3, and the changes made through it, are missing: no route to host"}
-	spike := &in.Histories["host1"].Samples[minutesPerWeek-180]
-	spike.APIMillis, spike.FsyncMillis = 480, 27
-	addWarning(&in, health.NodePressure, "host4", "the node is short of memory, and is evicting pods")
-	addWarning(&in, health.PeerUnreachable, "host3", "the peer at 10.20.0.13 does not answer")
-	addWarning(&in, health.PeerDiskFull, "host2", "only 90 MiB are free for the store")
-	addEntries(in,
-		timeline.Entry{Time: minutesAgo(179), Kind: timeline.KindFencing, Warning: true, Object: "node host3", Message: "The node was fenced"},
-		timeline.Entry{Time: minutesAgo(178), Kind: timeline.KindEviction, Warning: true, Object: "pod shop/db-0", Message: "The pod was evicted from host3"},
-		timeline.Entry{Time: minutesAgo(96), Kind: timeline.KindChange, Object: "statefulsets shop/db", Message: "Patched", User: "admin"},
-		timeline.Entry{Time: minutesAgo(91), Kind: timeline.KindOOM, Warning: true, Object: "pod shop/db-0", Message: "Container postgres was OOM-killed on host4 (memory limit 2Gi)"},
-		timeline.Entry{Time: minutesAgo(12), Kind: timeline.KindEviction, Warning: true, Object: "pod shop/web-6d5f7-x2k9q", Message: "The pod was evicted from host4 (TerminationByKubelet)"})
-	return in
-}
-
-// largeSite has 5,000 nodes, of which 250 are lost, and more entries of four kinds than a report keeps.
-func largeSite() Input {
-	in := healthySite(5000)
-	for _, node := range in.Nodes[1200:1450] {
-		loseNode(in, node)
-		addWarning(&in, health.NodeNotReady, node.Name, "the node has stopped reporting")
+func (s *testSite) allows(_ context.Context, a authorizer.Attributes) (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a.GetUser().GetName() == "viewer" {
+		return !a.IsResourceRequest(), nil
 	}
-	templates := []timeline.Entry{
-		{Kind: timeline.KindChange, Message: "Deleted", User: "admin"},
-		{Kind: timeline.KindAutomation, Message: "Created", User: "system:serviceaccount:ci:runner"},
-		{Kind: timeline.KindEviction, Message: "The pod was evicted from host77 (EvictionByEvictionAPI)"},
-		{Kind: timeline.KindOOM, Message: "Container main was OOM-killed on host912 (memory limit 512Mi)", Warning: true},
-	}
-	for i := range 20000 {
-		e := templates[i%len(templates)]
-		e.Time, e.Object = reportTime.Add(-time.Duration(i)*29*time.Second), fmt.Sprintf("pod team-%d/job-%d", i%90, i)
-		addEntries(in, e)
-	}
-	return in
+	return s.grants[a.GetVerb()+" "+a.GetNamespace()+" "+strings.TrimSuffix(a.GetResource()+"/"+a.GetSubresource(), "/")], nil
 }
 
-func siteWithWrongClock() Input {
-	in := healthySite(3)
-	addEntries(in, timeline.Entry{Time: time.Unix(60, 0), Kind: timeline.KindPeer}, timeline.Entry{Time: reportTime.AddDate(10, 0, 0), Kind: timeline.KindPeer})
-	return in
+func (s *testSite) sources() Sources {
+	host := s.nodes[0].Name
+	return Sources{
+		Status:  func(context.Context) peer.Status { return s.status },
+		Backups: func() *sitebackup.Status { return &s.backups },
+		Usage:   s, Allows: s.allows,
+		Trash: func(context.Context, trashapi.Query) (trashapi.Listing, error) {
+			s.trashCalls.Add(1)
+			return trashapi.Listing{Volumes: []trashapi.Volume{{Location: host, TrashedVolume: disks.TrashedVolume{Binding: disks.Binding{Claim: "red/" + host}}}}}, nil
+		},
+		Ceph: func(context.Context) (cephapi.Status, error) {
+			return cephapi.Status{Connected: true, Warnings: []string{s.quote}, Disks: []cephapi.Disk{{Host: host}}}, nil
+		},
+		Whatif: func(context.Context, report.Query) (report.Report, error) {
+			return report.Report{Hosts: []report.Host{{CephProblem: s.quote, Pods: []report.Pod{{Outcome: report.Stops, Message: s.quote}}}}}, nil
+		},
+		Risks: func(context.Context, hostapi.None) (report.Warnings, error) {
+			return report.Warnings{Messages: []string{host}}, nil
+		},
+		Why: func(context.Context, peer.WhyQuery) (peer.Why, error) {
+			return peer.Why{Waits: []peer.WhyWait{{For: s.quote}}, Explanation: []string{s.quote}}, nil
+		},
+		MemberWhy: func(_ context.Context, q peer.WhyQuery) (peer.Why, error) {
+			return peer.Why{Waits: []peer.WhyWait{{For: q.Namespace + "-why"}}}, nil
+		},
+		operations: func(context.Context) ([]operation.Status, error) { return []operation.Status{{Progress: s.quote}}, nil },
+		nodes:      func() ([]*corev1.Node, error) { return s.nodes, nil },
+		namespaces: func() ([]*corev1.Namespace, error) { return s.namespaces, nil },
+		pods: func(namespace string, _ labels.Selector) ([]*podtable.Row, error) {
+			return slices.DeleteFunc(slices.Clone(s.pods), func(p *podtable.Row) bool { return namespace != "" && p.Namespace != namespace }), nil
+		},
+		roleBindings: func() (bindings []*rbacv1.RoleBinding, _ error) {
+			for _, namespace := range s.namespaces { // A binding alone, to a role without rights, must show nothing.
+				bindings = append(bindings, &rbacv1.RoleBinding{ObjectMeta: objectMeta(namespace.Name, "b"), Subjects: []rbacv1.Subject{{Kind: "User", Name: "ann"}}})
+			}
+			return bindings, nil
+		},
+		objects: func(context.Context) (*supportbundle.ObjectReader, error) {
+			return &supportbundle.ObjectReader{Range: s.read}, nil
+		},
+		history: func(context.Context) (history, error) {
+			return mergeHistories(map[string]timeline.History{host: {Entries: s.entries, Samples: []timeline.Sample{{Time: 1}}}}, nil), nil
+		},
+	}
 }
 
-// siteWithText has the text in every field that users or hosts control.
-func siteWithText(text string) Input {
-	node := healthySite(1).Nodes[0]
-	node.Name, node.Status.Addresses[0].Address = text, text
-	return Input{
-		Time: reportTime, Nodes: []*corev1.Node{node}, Gaps: []string{text},
-		Status:   peer.Status{Name: text, Version: text, ClusterID: text, Peers: []peer.PeerStatus{{Name: text, Address: text, Version: text}}},
-		Warnings: []health.Warning{health.New(health.NodeNotReady, text, text).WithSubject(text).WithNextStep(text)},
-		Histories: map[string]timeline.History{text: {
-			Entries:  []timeline.Entry{{Time: reportTime, Kind: timeline.KindChange, Object: text, Message: text, User: text, Key: text}},
-			Samples:  []timeline.Sample{{Time: reportTime.Unix(), APIMillis: 1}},
-			Problems: []string{text},
-		}},
+func (s *testSite) serve() *server {
+	console := newServer(s.sources())
+	console.apiURLs = func() []string { return nil }
+	console.redactor.addSecrets = func(_ context.Context, redactor *redact.Redactor, from int64) (int64, error) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, secret := range s.secrets[from:] {
+			redactor.Add(secret)
+		}
+		return int64(len(s.secrets)), s.secretsErr
+	}
+	return console
+}
+
+func (s *testSite) warn(code health.Code, message string) {
+	s.status.Health = append(s.status.Health, health.New(code, s.nodes[0].Name, message))
+}
+
+func ask(t failer, console *server, name string, q consoleapi.Query) consoleapi.Page {
+	t.Helper()
+	answer, err := console.answer(request.WithUser(context.Background(), &user.DefaultInfo{Name: name}), q)
+	check(t, err)
+	return answer.Page
+}
+
+func encode(t failer, page consoleapi.Page) string {
+	encoded, err := json.Marshal(page)
+	check(t, err)
+	return string(encoded)
+}
+
+func allViews(host, namespace string) []consoleapi.Query {
+	return []consoleapi.Query{
+		{View: consoleapi.ViewOverview}, {View: consoleapi.ViewHosts}, {View: consoleapi.ViewHost, Name: host}, {View: consoleapi.ViewCeph},
+		{View: consoleapi.ViewWorkloads}, {View: consoleapi.ViewVolumes}, {View: consoleapi.ViewTimeline},
+		{View: consoleapi.ViewWorkloads, Namespace: namespace}, {View: consoleapi.ViewVolumes, Namespace: namespace},
+		{View: consoleapi.ViewTimeline, Namespace: namespace}, {View: consoleapi.ViewWorkload, Namespace: namespace, Kind: "Deployment", Name: "web"},
+	}
+}
+
+// nextPoll waits as the page does between two requests.
+func nextPoll() { time.Sleep(time.Second) }
+
+func wantContains(t *testing.T, text string, want map[string]bool) {
+	t.Helper()
+	for part, wanted := range want {
+		if got := strings.Contains(text, part); got != wanted {
+			t.Errorf("contains %q: got %t, want %t, in %.3000s", part, got, wanted, text)
+		}
 	}
 }
