@@ -25,6 +25,13 @@ func (p *Plane) Kubectl(t testing.TB, args ...string) {
 	}
 }
 
+// KubectlCommand returns a command of kubectl with the administrator's kubeconfig. The arguments can name a plugin.
+func (p *Plane) KubectlCommand(ctx context.Context, t testing.TB, args ...string) *exec.Cmd {
+	t.Helper()
+	must(t, buildKubectl())
+	return exec.CommandContext(ctx, kubectl.path(), append(args, "--kubeconfig", p.Kubeconfig())...)
+}
+
 // Controld returns a command of controld for the first host. It runs in the peer's namespaces, so it finds the admin socket.
 func (p *Plane) Controld(ctx context.Context, args ...string) *exec.Cmd {
 	enter := []string{"--target", strconv.Itoa(p.API(0).cmd.Process.Pid), "--mount", "--net", "--uts",
