@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/controlplane/feature"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
@@ -14,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
@@ -36,12 +38,7 @@ func New(local *feature.Peer, sources Sources, localHistory func() timeline.Hist
 		}
 		return nil, errNotSynced
 	}
-	sources.pods = func(namespace string, selector labels.Selector) ([]*podtable.Row, error) {
-		if !local.API.Published() || !local.API.Informers().Core().V1().Pods().Informer().HasSynced() {
-			return nil, errNotSynced
-		}
-		return podtable.NewLister(local.API.Informers().Core().V1().Pods().Informer()).Pods(namespace).List(selector)
-	}
+	setPodSources(&sources, local.API)
 	// These two serve only requests, which come through the API server. Its authorizer and admission use the same informers.
 	sources.namespaces = func() ([]*corev1.Namespace, error) {
 		return local.API.Informers().Core().V1().Namespaces().Lister().List(labels.Everything())
@@ -71,4 +68,37 @@ func (c *Console) Feature() feature.Feature {
 		hostapi.Handle(timelineRoute, func(context.Context, hostapi.None) (timeline.History, error) { return c.localHistory(), nil }),
 		hostapi.HandleRaw(reportRoute, c.serveReport),
 	}}
+}
+
+func setPodSources(sources *Sources, api feature.API) {
+	informer := func() (cache.SharedIndexInformer, error) {
+		if !api.Published() || !api.Informers().Core().V1().Pods().Informer().HasSynced() {
+			return nil, errNotSynced
+		}
+		return api.Informers().Core().V1().Pods().Informer(), nil
+	}
+	sources.pods = func(namespace string, selector labels.Selector) ([]*podtable.Row, error) {
+		pods, err := informer()
+		if err != nil {
+			return nil, err
+		}
+		return podtable.NewLister(pods).Pods(namespace).List(selector)
+	}
+	sources.podsOnNode = func(node string) ([]*podtable.Row, error) {
+		pods, err := informer()
+		if err != nil {
+			return nil, err
+		}
+		index, err := cacheindex.RowsByNode(pods)
+		if err != nil {
+			return nil, err
+		}
+		return index.Get(node), nil
+	}
+	sources.podsVersion = func() string {
+		if pods, err := informer(); err == nil {
+			return pods.LastSyncResourceVersion()
+		}
+		return ""
+	}
 }

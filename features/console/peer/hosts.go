@@ -8,7 +8,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/api/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/api/health"
@@ -17,7 +16,6 @@ import (
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/features/usage"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
-	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // The states of a node whose noded is running.
@@ -96,8 +94,8 @@ func (b *builder) addNodeDetails(ctx context.Context, host *consoleapi.HostDetai
 			host.History = append(host.History, consoleapi.Load(load))
 		}
 	}
-	if pods, err := b.pods("", labels.Everything()); b.known("the pods", err) {
-		host.Pods, host.More = b.podRows(slices.DeleteFunc(pods, func(p *podtable.Row) bool { return p.NodeName != node.Name }))
+	if pods, err := b.podsOnNode(node.Name); b.known("the pods", err) {
+		host.Pods, host.More = b.podRows(pods)
 	}
 }
 

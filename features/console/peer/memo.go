@@ -28,6 +28,8 @@ type schedule struct {
 	maxOverdue time.Duration
 	// firstWait is how long a caller waits if there is no such value.
 	firstWait time.Duration
+	// shortLived is set if the memo is dropped after its use. A timer would keep it in memory.
+	shortLived bool
 }
 
 // memo computes a value for each key on demand, one run at a time, and shares it. A run outlasts the caller that started it.
@@ -104,7 +106,11 @@ func (m *memo[K, V]) entry(key K) *memoEntry[V] {
 		m.entries[key] = e
 	}
 	e.used = time.Now()
-	e.eviction.Reset(idleLifetime)
+	if m.shortLived {
+		e.eviction.Stop()
+	} else {
+		e.eviction.Reset(idleLifetime)
+	}
 	return e
 }
 

@@ -42,7 +42,10 @@ type Sources struct {
 	operations func(context.Context) ([]operation.Status, error)
 	nodes      func() ([]*corev1.Node, error)
 	// pods takes an empty namespace for all.
-	pods         func(namespace string, selector labels.Selector) ([]*podtable.Row, error)
+	pods       func(namespace string, selector labels.Selector) ([]*podtable.Row, error)
+	podsOnNode func(node string) ([]*podtable.Row, error)
+	// podsVersion changes with any pod, shortly before the pods show that.
+	podsVersion  func() string
 	namespaces   func() ([]*corev1.Namespace, error)
 	roleBindings func() ([]*rbacv1.RoleBinding, error)
 	objects      func(context.Context) (*supportbundle.ObjectReader, error)
@@ -97,10 +100,7 @@ func newParts(s Sources, adjust func(schedule) schedule) *parts {
 		defer cancel()
 		return s.operations(ctx)
 	})
-	single(&p.podSummary, adjust(live), func(context.Context) (podSummary, error) {
-		rows, err := s.pods("", labels.Everything())
-		return summarizePods(rows), err
-	})
+	p.podSummary.schedule, p.podSummary.compute = adjust(live), s.readPodSummary
 	p.controllers.schedule, p.controllers.compute = adjust(live), func(ctx context.Context, _ none, previous controllers) (controllers, error) {
 		return readControllers(ctx, s.objects, previous)
 	}

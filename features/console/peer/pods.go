@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
@@ -18,6 +20,30 @@ type podSummary struct {
 	countByNode map[string]int
 	// standalone has the pods that belong to none of the listed controllers, in the order of compareWorkloads.
 	standalone []*workload
+
+	// version is Sources.podsVersion before the pass. settled is set if the previous pass saw the same one.
+	version string
+	settled bool
+	made    time.Time
+}
+
+// maxPodSummaryAge bounds the effect of a cache that is far behind its version.
+const maxPodSummaryAge = 10 * time.Second
+
+// readPodSummary skips the pass while no pod changes.
+func (s Sources) readPodSummary(_ context.Context, _ none, previous podSummary) (podSummary, error) {
+	version := s.podsVersion()
+	unchanged := version != "" && version == previous.version
+	if unchanged && previous.settled && time.Since(previous.made) < maxPodSummaryAge {
+		return previous, nil
+	}
+	rows, err := s.pods("", labels.Everything())
+	if err != nil {
+		return podSummary{}, err
+	}
+	summary := summarizePods(rows)
+	summary.version, summary.settled, summary.made = version, unchanged, time.Now()
+	return summary, nil
 }
 
 func summarizePods(pods []*podtable.Row) podSummary {

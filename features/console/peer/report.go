@@ -36,7 +36,7 @@ var reportRoute = hostapi.Define[hostapi.None, hostapi.Raw](hostapi.Spec{
 // reportParts returns parts that are read once, and that a caller waits for.
 func reportParts(sources Sources) *parts {
 	return newParts(sources, func(schedule) schedule {
-		return schedule{minReuse: time.Hour, maxReuse: time.Hour, maxOverdue: time.Hour, firstWait: collectTimeout}
+		return schedule{minReuse: time.Hour, maxReuse: time.Hour, maxOverdue: time.Hour, firstWait: collectTimeout, shortLived: true}
 	})
 }
 

@@ -128,6 +128,7 @@ func (s *testSite) addTeam(t failer, namespace string, ready int32) {
 	s.backups.Volumes = append(s.backups.Volumes, sitebackup.VolumeStatus{UID: string(pvc.UID), Outcome: sitebackup.Saved, Reason: s.quote})
 	s.entries = append(s.entries,
 		timeline.Entry{Kind: timeline.KindExit, Namespace: namespace, NamespaceUID: "/" + namespace, Object: namespace + "-pods", Message: namespace + "-events"},
+		timeline.Entry{Kind: timeline.KindChange, Namespace: namespace, NamespaceUID: "/" + namespace, Object: "deployments " + namespace + "-deployments"},
 		timeline.Entry{Kind: timeline.KindExit, Namespace: namespace, NamespaceUID: "an earlier one", Message: "It failed: " + s.quote})
 }
 
@@ -189,6 +190,8 @@ func (s *testSite) sources() Sources {
 		pods: func(namespace string, _ labels.Selector) ([]*podtable.Row, error) {
 			return slices.DeleteFunc(slices.Clone(s.pods), func(p *podtable.Row) bool { return namespace != "" && p.Namespace != namespace }), nil
 		},
+		podsOnNode:  func(string) ([]*podtable.Row, error) { return slices.Clone(s.pods), nil },
+		podsVersion: func() string { return "1" },
 		roleBindings: func() (bindings []*rbacv1.RoleBinding, _ error) {
 			for _, namespace := range s.namespaces { // A binding alone, to a role without rights, must show nothing.
 				bindings = append(bindings, &rbacv1.RoleBinding{ObjectMeta: objectMeta(namespace.Name, "b"), Subjects: []rbacv1.Subject{{Kind: "User", Name: "ann"}}})

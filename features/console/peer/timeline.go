@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/timeline"
@@ -78,12 +79,21 @@ func (b *builder) seriesOf(h history) (all []consoleapi.PeerSeries) {
 // timelineResources are what a team member must be allowed to list, to see the timeline of a namespace.
 var timelineResources = []consoleapi.Resource{podResource, eventResource}
 
+// maySeeChange is false for the change of an object that is not among those that the user is known to be able to list.
+func (b *builder) maySeeChange(e timeline.Entry) bool {
+	if e.Kind != timeline.KindChange && e.Kind != timeline.KindAutomation {
+		return true
+	}
+	resource, _, _ := strings.Cut(e.Object, " ")
+	return slices.ContainsFunc(b.rights.namespaces[e.Namespace], func(r consoleapi.Resource) bool { return r.Name == resource })
+}
+
 func (b *builder) memberEntries(all []timeline.Entry) (visible []timeline.Entry) {
 	namespaces, err := b.Sources.namespaces()
 	b.known("the namespaces", err)
 	byNamespace := map[string][]timeline.Entry{}
 	for _, e := range all {
-		if b.selected(e.Namespace, podResource) && b.mayList(e.Namespace, eventResource) {
+		if b.selected(e.Namespace, podResource) && b.mayList(e.Namespace, eventResource) && b.maySeeChange(e) {
 			e.Peer = ""
 			byNamespace[e.Namespace] = append(byNamespace[e.Namespace], e)
 		}
