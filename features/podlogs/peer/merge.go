@@ -3,9 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -36,20 +34,22 @@ var (
 )
 
 // selectNodes returns the named nodes, or all if there are no names.
-func (s *server) selectNodes(names []string) ([]hostclient.Host, error) {
+func (s *server) selectNodes(names []string) (hosts []hostclient.Host, unknown []podlogsapi.MissingNode, err error) {
 	nodes, synced := s.nodes()
 	if !synced {
-		return nil, errors.New("the peer has not loaded the nodes yet: try again shortly")
+		return nil, nil, errors.New("the peer has not loaded the nodes yet: try again shortly")
 	}
-	hosts := hostclient.Nodes(nodes)
+	hosts = hostclient.Nodes(nodes)
 	if len(names) == 0 {
-		return hosts, nil
+		return hosts, nil, nil
 	}
 	hosts = slices.DeleteFunc(hosts, func(h hostclient.Host) bool { return !slices.Contains(names, h.Name) })
-	if len(hosts) == 0 {
-		return nil, hostapi.WithStatus(http.StatusNotFound, fmt.Errorf("the cluster has no node %.80q", names[0]))
+	for _, name := range names {
+		if !slices.ContainsFunc(hosts, func(h hostclient.Host) bool { return h.Name == name }) {
+			unknown = append(unknown, podlogsapi.MissingNode{Node: name, Reason: "the cluster has no such node"})
+		}
 	}
-	return hosts, nil
+	return hosts, unknown, nil
 }
 
 // merge collects the nodes' answers to one query.

@@ -41,12 +41,12 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.slots.Release(q.Namespace)
-	hosts, err := s.selectNodes(q.Nodes)
+	hosts, unknown, err := s.selectNodes(q.Nodes)
 	if err != nil {
 		route.Errors.Write(w, err)
 		return
 	}
-	m := &merge{server: s, query: q, namespaceUID: namespaceUID, page: podlogs.NewPage(q), summary: podlogsapi.Summary{Began: time.Now().UTC()}}
+	m := &merge{server: s, query: q, namespaceUID: namespaceUID, page: podlogs.NewPage(q), summary: podlogsapi.Summary{Began: time.Now().UTC(), Missing: unknown}}
 	m.askAll(ctx, hosts)
 	records := m.page.Finish(&m.summary)
 	w.Header().Set("Content-Type", "application/x-ndjson")

@@ -119,6 +119,14 @@ func TestSearch_MergesAnswersAndNamesMissingNodes(t *testing.T) {
 	}
 }
 
+func TestSearch_AsksOnlyTheNamedNodes(t *testing.T) {
+	s := newTestServer(t, map[string]mockHost{"a": answering(lineAt(1, "web-1", "one")), "down": nil})
+	lines, summary, err := searchAs(t, s, member, podlogsapi.Query{Namespace: "shop", Nodes: []string{"a", "typo"}})
+	if err != nil || len(lines) != 1 || len(summary.Missing) != 1 || summary.Missing[0].Node != "typo" {
+		t.Errorf("got %q, %+v and the error %v, want one line and the unknown node", lines, summary, err)
+	}
+}
+
 func TestSearch_ThousandNodesGiveOneBoundedPage(t *testing.T) {
 	hosts := map[string]mockHost{}
 	for i := range int64(1000) {

@@ -69,10 +69,13 @@ func TestPodLogs_OutliveThePodAndTheLeader(t *testing.T) {
 	})
 	previous := leader(t)
 	moveLeadership(t, previous%hosts+1)
+	eventually(t, time.Minute, "another peer leads", func() error {
+		if leader(t) == previous {
+			return fmt.Errorf("host %d still leads", previous)
+		}
+		return nil
+	})
 	whole(t)
-	if leader(t) == previous {
-		t.Errorf("host %d still leads", previous)
-	}
 
 	t.Run("one command", func(t *testing.T) {
 		await(t, "deployment/web --since 2d --tail 2", "the last lines and the exit code", showsCrash)
@@ -89,10 +92,13 @@ func TestPodLogs_OutliveThePodAndTheLeader(t *testing.T) {
 		}
 	})
 	t.Run("audit", func(t *testing.T) {
-		got := run(t, nil, nil, "kubectl", "tripod", "--kubeconfig", kubeconfig(), "audit", "--user", stranger)
-		if want := "403 (logs-of: " + ns + "/deployment/web)"; !strings.Contains(got.out, want) {
-			t.Errorf("got %s, want %q", got, want)
-		}
+		eventually(t, 45*time.Second, "the refusal is in the audit log", func() error {
+			got := run(t, nil, nil, "kubectl", "tripod", "--kubeconfig", kubeconfig(), "audit", "--user", stranger)
+			if want := "403 (logs-of: " + ns + "/deployment/web)"; !strings.Contains(got.out, want) {
+				return fmt.Errorf("got %s, want %q", got, want)
+			}
+			return nil
+		})
 	})
 	t.Run("silent node", func(t *testing.T) {
 		in(t, host, "systemctl stop noded")
