@@ -60,7 +60,7 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/console"}}},
 	}, {
 		ObjectMeta: meta("tripod:pod-logs"), // The handler requires the right to get pods/log.
-		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/pod-logs"}}},
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/pod-logs", "/tripod/v1/recent-pod-logs"}}},
 	}, {
 		ObjectMeta: meta("tripod:namespaced-why"), // The handler requires the right to get the object.
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/namespaced-why"}}},

@@ -57,12 +57,12 @@ func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	failing := false
-	for writeLines(w, lines) == nil && q.Follow && delay.Sleep(r.Context(), followInterval) {
+	for writeLines(w, lines) == nil && q.Follow && delay.Sleep(r.Context(), reader.pause()) {
 		lines, err = reader.next(r.Context())
 		if err != nil && !failing && statusCode(err) != http.StatusTooManyRequests {
 			lines, failing = []consoleapi.LogLine{{Notice: "New lines cannot be read at the moment. " + FailureOf(err).Message}}, true
 		} else if err == nil && failing {
-			lines, failing = append([]consoleapi.LogLine{{Notice: "New lines can be read again."}}, lines...), false
+			lines, failing = append([]consoleapi.LogLine{{Notice: "New lines can be read again. Reload the page if that took more than ten minutes."}}, lines...), false
 		}
 	}
 }
@@ -115,7 +115,11 @@ func (l *logReader) next(ctx context.Context) ([]consoleapi.LogLine, error) {
 	defer cancel()
 	var records []podlogsapi.Record
 	repeated := false
-	summary, err := podlogsapi.Search(ctx, l.peer, q, func(r podlogsapi.Record) error {
+	search := podlogsapi.Follow
+	if isFirst {
+		search = podlogsapi.Search
+	}
+	summary, err := search(ctx, l.peer, q, func(r podlogsapi.Record) error {
 		if last, seen := l.streams[streamOf(r)]; seen && !r.Time.After(last.Time) {
 			repeated = true
 		} else {
@@ -150,6 +154,11 @@ func (l *logReader) next(ctx context.Context) ([]consoleapi.LogLine, error) {
 		}
 	}
 	return append(lines, l.newlyMissing(summary.Missing, isWide)...), nil
+}
+
+// pause is the time between two polls. It keeps the peer's requests to nodes at about ten a second.
+func (l *logReader) pause() time.Duration {
+	return followInterval * time.Duration(1+len(l.knownNodes())/10)
 }
 
 // knownNodes returns the nodes with the newest records.

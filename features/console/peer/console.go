@@ -5,15 +5,13 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"k8s.io/apiserver/pkg/authentication/user"
-	"k8s.io/apiserver/pkg/endpoints/request"
 
+	"github.com/tripod-cluster/tripod/controlplane/useraccess"
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -42,9 +40,9 @@ func newServer(sources Sources) *server {
 }
 
 func (s *server) answer(ctx context.Context, q consoleapi.Query) (consoleapi.Answer, error) {
-	caller, ok := request.UserFrom(ctx)
-	if !ok || caller.GetName() == user.Anonymous || slices.Contains(caller.GetGroups(), user.NodesGroup) {
-		return consoleapi.Answer{}, hostapi.WithStatus(http.StatusForbidden, errors.New("forbidden: the console is not for nodes or anonymous users"))
+	caller, err := useraccess.Caller(ctx)
+	if err != nil {
+		return consoleapi.Answer{}, err
 	}
 	if err := q.Validate(); err != nil {
 		return consoleapi.Answer{}, hostapi.WithStatus(http.StatusBadRequest, err)

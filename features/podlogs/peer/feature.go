@@ -40,5 +40,8 @@ func newServer(client func() (kubernetes.Interface, error), local *store.Store, 
 }
 
 func (s *server) routes() []hostapi.Handler {
-	return []hostapi.Handler{hostapi.HandleRaw(podlogsapi.SearchRoute, s.serveSearch), hostapi.Handle(podlogs.IdentityRoute, s.identify)}
+	return []hostapi.Handler{
+		hostapi.HandleRaw(podlogsapi.SearchRoute, s.serveSearch), hostapi.HandleRaw(podlogsapi.FollowRoute, s.serveSearch),
+		hostapi.Handle(podlogs.IdentityRoute, s.identify),
+	}
 }

@@ -30,6 +30,9 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 		route.Errors.Write(w, err)
 		return
 	}
+	if r.URL.Path == podlogsapi.FollowRoute.Path {
+		q.Since = max(q.Since, time.Now().Add(-podlogsapi.FollowWindow).UnixNano())
+	}
 	namespaceUID, err := s.authorize(ctx, q)
 	if err != nil {
 		route.Errors.Write(w, err)

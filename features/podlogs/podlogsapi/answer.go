@@ -83,7 +83,16 @@ type message struct {
 // Search calls each for the records of one page, in time order, and stops at its first error. Status 403 means that the
 // user may not read the logs, 404 that the namespace does not exist, and 429 that the caller should retry shortly.
 func Search(ctx context.Context, peer hostapi.Target, q Query, each func(Record) error) (Summary, error) {
-	response, err := hostapi.Open(ctx, peer, SearchRoute, q)
+	return call(ctx, peer, SearchRoute, q, each)
+}
+
+// Follow is like Search, for FollowRoute.
+func Follow(ctx context.Context, peer hostapi.Target, q Query, each func(Record) error) (Summary, error) {
+	return call(ctx, peer, FollowRoute, q, each)
+}
+
+func call(ctx context.Context, peer hostapi.Target, route hostapi.Route[Query, hostapi.Raw], q Query, each func(Record) error) (Summary, error) {
+	response, err := hostapi.Open(ctx, peer, route, q)
 	if err != nil {
 		return Summary{}, err
 	}

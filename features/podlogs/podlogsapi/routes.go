@@ -5,10 +5,23 @@
 // poller lets its queries overlap, and drops the records that it already has.
 package podlogsapi
 
-import "github.com/tripod-cluster/tripod/internal/hostapi"
+import (
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
 
 // SearchRoute searches all nodes. A RoleBinding cannot grant a non-resource URL, so all authenticated users reach the
 // handler, which requires `get pods/log`. Call it with Search.
 var SearchRoute = hostapi.Define[Query, hostapi.Raw](hostapi.Spec{
 	Method: "GET", Path: "/tripod/v1/pod-logs", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized,
+})
+
+// FollowWindow is how far FollowRoute looks back.
+const FollowWindow = 10 * time.Minute
+
+// FollowRoute is SearchRoute for a poller, and returns only the records of the last FollowWindow. The default audit policy
+// omits it, as it omits `kubectl logs`. Call it with Follow.
+var FollowRoute = hostapi.Define[Query, hostapi.Raw](hostapi.Spec{
+	Method: "GET", Path: "/tripod/v1/recent-pod-logs", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized,
 })

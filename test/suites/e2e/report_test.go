@@ -12,6 +12,8 @@ import (
 	"time"
 
 	policyv1 "k8s.io/api/policy/v1"
+
+	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 )
 
 const reportPod = `
@@ -33,12 +35,9 @@ spec:
 
 // siteReport is the data in the page of `controld report`.
 type siteReport struct {
-	Gaps    []string
-	Entries []struct{ Kind, Object, Message, User string }
-	Nodes   []struct{ Memory struct{ Used int64 } }
-	Series  []struct {
-		Samples []struct{ API, Fsync, Memory float64 }
-	}
+	Gaps     []string
+	Hosts    consoleapi.Hosts
+	Timeline consoleapi.Timeline
 }
 
 func readReport(host int) (report siteReport, err error) {
@@ -54,7 +53,7 @@ func readReport(host int) (report siteReport, err error) {
 // checkEntries compares how many entries, as "kind;object;message;user", start with each regular expression.
 func (r siteReport) checkEntries(counts map[string]int) error {
 	var lines strings.Builder
-	for _, e := range r.Entries {
+	for _, e := range r.Timeline.Entries {
 		fmt.Fprintf(&lines, "%s;%s;%s;%s\n", e.Kind, e.Object, e.Message, e.User)
 	}
 	for pattern, want := range counts {
@@ -68,14 +67,14 @@ func (r siteReport) checkEntries(counts map[string]int) error {
 // checkMeasurements requires the usage of three nodes, and a complete sample from three peers.
 func (r siteReport) checkMeasurements() error {
 	var nodes, peers int
-	for _, node := range r.Nodes {
-		if node.Memory.Used > 0 {
+	for _, node := range r.Hosts.Nodes {
+		if node.Memory != nil && node.Memory.Used > 0 {
 			nodes++
 		}
 	}
-	for _, series := range r.Series {
+	for _, series := range r.Timeline.Series {
 		for _, s := range series.Samples {
-			if s.API > 0 && s.Fsync > 0 && s.Memory > 0 {
+			if s.APIMillis > 0 && s.FsyncMillis > 0 && s.MemoryBytes > 0 {
 				peers++
 				break
 			}
@@ -89,7 +88,7 @@ func (r siteReport) checkMeasurements() error {
 
 // checkLatestElection looks only at the newest election, because terms start again after a restore.
 func (r siteReport) checkLatestElection(want string) error {
-	for _, e := range r.Entries {
+	for _, e := range r.Timeline.Entries {
 		if e.Kind == "election" {
 			if e.Message != want {
 				return fmt.Errorf("got election %q, want %q", e.Message, want)
@@ -140,8 +139,8 @@ func TestReport_TimelineOutlivesRestarts(t *testing.T) {
 		if err := errors.Join(err, report.checkEntries(want)); err != nil {
 			t.Errorf("%s: %v", stages[outage].name, err)
 		}
-		if len(report.Gaps) == 0 || len(report.Nodes) < 3 {
-			t.Errorf("%s: got %d nodes and gaps %q, want all nodes and a note about the other peers", stages[outage].name, len(report.Nodes), report.Gaps)
+		if len(report.Gaps) == 0 || len(report.Hosts.Nodes) < 3 {
+			t.Errorf("%s: got %d nodes and gaps %q, want all nodes and a note about the other peers", stages[outage].name, len(report.Hosts.Nodes), report.Gaps)
 		}
 	}
 	enterOutageStage(t, stageNoQuorum)
