@@ -37,6 +37,8 @@ type memo[K comparable, V any] struct {
 	schedule
 	// compute receives the previous value, which it must not modify, or the zero value.
 	compute func(ctx context.Context, key K, previous V) (V, error)
+	// incomplete, if it is set, reports whether a value lacks the answer of a host.
+	incomplete func(V) bool
 
 	mu      sync.Mutex
 	entries map[K]*memoEntry[V]
@@ -133,7 +135,7 @@ func (m *memo[K, V]) refresh(ctx context.Context, key K, e *memoEntry[V], previo
 	value, err := m.compute(ctx, key, previous)
 	took := time.Since(began)
 	reuse := min(max(m.minReuse, took*time.Duration(m.costFactor)), m.maxReuse)
-	if err != nil { // The time was probably spent waiting for a host.
+	if err != nil || m.incomplete != nil && m.incomplete(value) { // The time was probably spent waiting for a host.
 		reuse = min(reuse, 10*time.Second)
 	}
 	m.mu.Lock()

@@ -133,6 +133,7 @@ func newParts(s Sources, adjust func(schedule) schedule) *parts {
 		return s.Why(ctx, key.WhyQuery)
 	})
 	single(&p.history, adjust(costly(500*time.Millisecond, 2*time.Minute, 200)), s.history)
+	p.history.incomplete = func(h history) bool { return h.silentPeers }
 	return p
 }
 

@@ -18,10 +18,12 @@ type history struct {
 	entries []timeline.Entry
 	samples map[string][]timeline.Sample
 	gaps    []string
+	// silentPeers is set if a peer has not answered.
+	silentPeers bool
 }
 
 func mergeHistories(byPeer map[string]timeline.History, gaps []string) history {
-	h, entries := history{samples: map[string][]timeline.Sample{}, gaps: gaps}, map[string][]timeline.Entry{}
+	h, entries := history{samples: map[string][]timeline.Sample{}, gaps: gaps, silentPeers: len(gaps) > 0}, map[string][]timeline.Entry{}
 	for name, one := range byPeer {
 		entries[name] = one.Entries
 		h.samples[name] = slices.SortedFunc(slices.Values(one.Samples), func(x, y timeline.Sample) int { return cmp.Compare(x.Time, y.Time) })
