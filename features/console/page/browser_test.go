@@ -188,7 +188,7 @@ func checkBrokenSite(b tab) {
 	firstRows := map[string]string{"hosts": "host3", "workloads": "web", "volumes": "data-db-0", "ceph": "osd.2"}
 	b.tour("broken", func(view string) {
 		b.WantText("main", texts[view]...)
-		b.WantText("#strip, #verdict", "1 critical problem and 1 warning", "A peer does not answer")
+		b.WantText("#strip, #verdict", "Something needs attention now", "A peer does not answer")
 		if name, found := firstRows[view]; found {
 			b.Want("$(':is(#nodes, #workloads, #volumes, #disks) td').textContent", name)
 		}

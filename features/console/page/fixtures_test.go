@@ -182,7 +182,7 @@ func brokenSite() api.Page {
 		{Time: minutesAgo(180), Kind: "node", Warning: true, Object: "node host3", Message: "The node was lost"},
 	}, site.Timeline.Entries...)
 
-	site.Summary.Verdict, site.Summary.Headline = api.LevelCritical, "1 critical problem and 1 warning"
+	site.Summary.Verdict, site.Summary.Headline = api.LevelCritical, "Something needs attention now"
 	site.Summary.Peers.Well, site.Summary.Nodes.Well, site.Summary.Volumes.Well = 2, 7, 2
 	site.Summary.Workloads = new(countNamespaces(site.Workloads))
 	return site
@@ -216,7 +216,7 @@ func largeSite() api.Page {
 			Namespace: fmt.Sprintf("team-%03d", i%200), Object: fmt.Sprintf("pod team-%03d/job-%d", i%200, i), Message: "Something happened to the pod",
 		})
 	}
-	site.Summary.Verdict, site.Summary.Headline = api.LevelCritical, "250 critical problems"
+	site.Summary.Verdict, site.Summary.Headline = api.LevelCritical, "Something needs attention now"
 	site.Summary.Nodes, site.Summary.Workloads = &api.Count{Well: 4750, Total: 5000}, new(countNamespaces(site.Workloads))
 	return site
 }

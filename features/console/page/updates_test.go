@@ -95,6 +95,7 @@ func checkStaleData(b tab) {
 
 	mock.update(func(s *mockState) { s.site.Gaps = []string{"The peer host3 did not answer."} })
 	b.AwaitText("h1", "data is missing")
+	b.Want("$('#app').textContent.includes('All well')", false)
 	mock.Close()
 	wantStale("kubectl tripod console")
 }
@@ -113,6 +114,13 @@ func checkLostQuorum(b tab) {
 	b.Screenshot("lost-quorum")
 	b.visit("view=hosts", "#nodes")
 	b.WantText("#stale, #strip", "no quorum", "needs attention now")
+
+	mock = b.openConsole(teamSite())
+	mock.update(func(s *mockState) {
+		s.site.Time, s.site.Gaps = siteTime.Add(3*time.Minute), []string{"The control plane is not serving, so this page may be outdated."}
+	})
+	b.AwaitText("#stale", "3 minutes ago", "not serving")
+	b.Want("/No problems|All well/.test($('#app').textContent)", false)
 }
 
 func checkLogs(b tab) {

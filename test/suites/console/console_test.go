@@ -111,7 +111,7 @@ func (s site) testLostQuorum(t *testing.T) {
 	})
 	t.Run("member", func(t *testing.T) {
 		b := s.open(t, s.member, "view=overview")
-		b.Await("/may be outdated|Stale data/.test($('#app').textContent)", true)
+		b.AwaitText("#stale", "Stale data", "not serving")
 		b.Want("$('#app').textContent.includes('No problems')", false)
 		b.Screenshot("no-quorum-member-overview")
 	})

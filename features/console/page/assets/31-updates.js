@@ -25,8 +25,11 @@ let lastFailure = null;
 let updates = null;
 let lastSeenQuorum = null;
 
-// A peer without a quorum still answers, with what it knew last. A warning with a host is only that host's view.
-const lacksQuorum = page => page.summary?.first?.code === 'quorum-lost' && !page.summary.first.host;
+// A peer without a quorum still answers, with what it knew last. A warning with a host is only that host's view. A team
+// member gets none of the site's warnings, but a gap.
+function lacksQuorum({site, summary, gaps = []}) {
+  return site ? summary?.first?.code === 'quorum-lost' && !summary.first.host : gaps.some(gap => gap.startsWith('The control plane is not serving'));
+}
 
 // The monotonic clock stops while some machines sleep, and the wall clock can be set back.
 const clocks = () => [performance.now(), Date.now()];
@@ -116,9 +119,9 @@ function withExtras({page, extras = []}) {
 
 function withoutQuorum(page) {
   if (!page || !lacksQuorum(page)) return undefined;
-  const time = Date.parse(page.summary.first.since) || lastSeenQuorum;
-  const message = 'The peers have no quorum, so nothing new is recorded. Hosts and workloads may have failed since then.';
-  return {message, time, age: time && page.time - time, verdictIsCurrent: true};
+  const time = (page.site && Date.parse(page.summary.first.since)) || lastSeenQuorum;
+  const message = `${page.site ? 'The peers have no quorum' : 'The control plane is not serving'}, so nothing new is recorded. Hosts and workloads may have failed since then.`;
+  return {message, time, age: time && page.time - time, verdictIsCurrent: Boolean(page.site)};
 }
 
 function dataAge(page, {received}) {

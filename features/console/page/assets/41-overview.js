@@ -36,15 +36,16 @@ function verdictCard(page, stale) {
     first && html('div', {id: 'first'}, html('h2', {}, muted('Start here: '), first.title), warningLine(page, first), nextStep(first.nextStep)));
 }
 
-function countBadge({well, total}, stale) {
+// countBadge does not call everything well if the data is stale or incomplete.
+function countBadge({well, total}, doubtful) {
   if (well < total) return badge('warning', `${formatCount(total - well)} ${total - well === 1 ? 'needs' : 'need'} attention`);
-  return !total ? muted('None') : stale ? badge('unknown', 'Not current') : badge('ok', 'All well');
+  return doubtful ? badge('unknown', 'Not confirmed') : total ? badge('ok', 'All well') : muted('None');
 }
 
-function countTiles({summary = {}}, stale) {
+function countTiles({summary = {}, gaps}, stale) {
   const tiles = [['Peers', summary.peers, 'hosts'], ['Nodes', summary.nodes, 'hosts'], ['Workloads', summary.workloads, 'workloads'], ['Volumes', summary.volumes, 'volumes']];
   return html('div', {id: 'totals'}, tiles.map(([title, count, view]) => count && html('a', {class: 'panel', href: fragmentOf({view})},
-    muted(title), html('strong', {}, formatCount(count.well), muted(` / ${formatCount(count.total)}`)), countBadge(count, stale))));
+    muted(title), html('strong', {}, formatCount(count.well), muted(` / ${formatCount(count.total)}`)), countBadge(count, stale || gaps?.length))));
 }
 
 function operationsPanel({operations = [], site, gaps}) {

@@ -51,13 +51,13 @@ function peersPanel(page) {
   }));
 }
 
-function racksPanel(nodes, stale) {
+function racksPanel(nodes, doubtful) {
   const [cpu, memory, pods] = loadColumns();
   return nodes.some(node => node.rack) && panel('racks', 'Racks', null, table({
     id: 'racks', label: 'Racks', rows: racksOf(nodes), keyOf: rack => rack.name, sortBy: 'State', pageSize: 8,
     columns: [
       {title: 'Rack', width: 14, value: rack => rack.name, cell: rack => rack.name ? link(withFilter({rack: rack.name}), rack.name) : muted('Without a rack')},
-      {title: 'State', width: 24, descending: true, value: rack => rack.problems, cell: rack => countBadge({well: rack.nodes.length - rack.problems, total: rack.nodes.length}, stale)},
+      {title: 'State', width: 24, descending: true, value: rack => rack.problems, cell: rack => countBadge({well: rack.nodes.length - rack.problems, total: rack.nodes.length}, doubtful)},
       {title: 'Nodes', width: 8, descending: true, value: rack => rack.nodes.length, cell: rack => formatCount(rack.nodes.length)},
       cpu, memory, {...pods, width: 22},
     ],
@@ -80,6 +80,6 @@ function risksPanel(page) {
 
 function hostsView(page, stale) {
   return [heading('Hosts'), notices(page), page.hosts
-    ? [page.hosts.nodes && loadFacts(page.hosts.nodes), peersPanel(page), racksPanel(matching(page.hosts.nodes), stale), nodesPanel(page.hosts), risksPanel(page)]
+    ? [page.hosts.nodes && loadFacts(page.hosts.nodes), peersPanel(page), racksPanel(matching(page.hosts.nodes), stale || page.gaps?.length), nodesPanel(page.hosts), risksPanel(page)]
     : missing(page, 'The state of the hosts')];
 }

@@ -8,7 +8,7 @@ const formatReady = workload => workload.kind === 'CronJob' ? unknownValue : [`$
 function workloadsPanel(page, tools) {
   const {items, more} = page.workloads;
   const rows = matching(items).filter(item => passes('namespace', item.namespace) && passes('kind', item.kind) && (!route.problems || isProblem(item.level)));
-  return panel('workloads', route.namespace ? `In ${route.namespace}` : page.site ? 'In all namespaces' : 'In your namespaces', tools, table({
+  return panel('workloads', `Workloads in ${route.namespace ?? (page.site ? 'all namespaces' : 'your namespaces')}`, tools, table({
     id: 'workloads', label: 'Workloads', rows, keyOf: objectKey, sortBy: 'State', empty: page.denied?.length && !items ? 'You can see no workloads here.' : emptyText(items, 'workloads'),
     columns: [
       textColumn('Name', 28, 'name', workloadLink),
