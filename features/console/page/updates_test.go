@@ -130,6 +130,7 @@ func checkLogs(b tab) {
 	}
 	const atEnd = "(box => box.scrollTop > 0 && box.scrollHeight - box.scrollTop - box.clientHeight < 2)($('#log-lines'))"
 	b.visit(views[4].route, "#log-lines div")
+	b.SetWidth(narrow)
 	write(api.LogLine{Text: "\x1b[31mpanic\x1b[0m: no database"}, api.LogLine{Notice: "The node host3 did not answer."})
 	b.AwaitText("#log-lines", "panic: no database", "host3 did not answer")
 	b.Want(atEnd, true)

@@ -26,7 +26,9 @@ function isReadingLogs() {
   const box = byId('log-lines');
   if (!box || !logs?.shown.length) return false;
   const selection = getSelection();
-  return box.scrollHeight - box.scrollTop - box.clientHeight > 20 || (!selection.isCollapsed && box.contains(selection.anchorNode));
+  // A narrower window also moves the end out of sight, but does not scroll up.
+  const scrolledUp = box.scrollTop < logs.scrollTop && box.scrollHeight - box.scrollTop - box.clientHeight > 20;
+  return scrolledUp || (!selection.isCollapsed && box.contains(selection.anchorNode));
 }
 
 function showNewestLines() {
@@ -36,9 +38,10 @@ function showNewestLines() {
 
 // scrollLogs runs after the lines are in the document.
 function scrollLogs() {
-  if (!logs?.scrollDown) return;
-  logs.scrollDown = false;
-  byId('log-lines')?.scrollTo(0, byId('log-lines').scrollHeight);
+  const box = byId('log-lines');
+  if (!box || !logs?.scrollDown) return;
+  box.scrollTo(0, box.scrollHeight);
+  Object.assign(logs, {scrollDown: false, scrollTop: box.scrollTop});
 }
 
 function logStatus() {
