@@ -43,22 +43,22 @@ const (
 
 // uncheckedDecoders lists the functions that may decode YAML without a check of their own, with the reason.
 var uncheckedDecoders = map[string]string{
-	"internal/host/inputlimit.checkUnmeasured":           "it is part of the check",
-	"cmd/internal/kubectlplugin.root":                    "apiSource.checkLimits precedes each use of the loader",
-	"controllers/clusternetworkpolicy.embeddedCRD":       builtInYAML,
-	"controllers/loadbalancer.definition":                builtInYAML,
-	"features/diagnostics/peer/supportbundle.eachObject": storedObject,
-	"controlplane/hostclient.storedNodes":                storedObject,
-	"features/restore/restorestate.decode":               storedObject,
-	"features/restore/restorestate.decodeBuiltInObject":  storedObject,
-	"features/restore/restorestate.decodeRule":           storedObject,
-	"features/restore/restorestate.fewestReplicas":       storedObject,
-	"features/restore/restorestate.readRecord":           storedObject,
-	"internal/host/inputlimit.AddYAML":                   "it is the check",
-	"features/restore.decode":                            storedObject,
-	"features/restore.ensureHoldPolicy":                  builtInYAML,
-	"api/machine.InstallCRD":                             builtInYAML,
-	"nodeagent/static.decode":                            "Parse has checked the manifest",
+	"internal/host/inputlimit.checkUnmeasured":             "it is part of the check",
+	"cmd/internal/kubectlplugin.root":                      "apiSource.checkLimits precedes each use of the loader",
+	"controllers/clusternetworkpolicy.embeddedCRD":         builtInYAML,
+	"controllers/loadbalancer.definition":                  builtInYAML,
+	"features/diagnostics/peer/supportbundle.decodeObject": storedObject,
+	"controlplane/hostclient.storedNodes":                  storedObject,
+	"features/restore/restorestate.decode":                 storedObject,
+	"features/restore/restorestate.decodeBuiltInObject":    storedObject,
+	"features/restore/restorestate.decodeRule":             storedObject,
+	"features/restore/restorestate.fewestReplicas":         storedObject,
+	"features/restore/restorestate.readRecord":             storedObject,
+	"internal/host/inputlimit.AddYAML":                     "it is the check",
+	"features/restore.decode":                              storedObject,
+	"features/restore.ensureHoldPolicy":                    builtInYAML,
+	"api/machine.InstallCRD":                               builtInYAML,
+	"nodeagent/static.decode":                              "Parse has checked the manifest",
 }
 
 // firstUncheckedDecoder returns the first decoder that a declaration uses before any check of the limits, or "".
