@@ -76,7 +76,7 @@ func TestFeature_FollowsTheSettingOverTLS(t *testing.T) {
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})
 	reload(config.Config{ContainerLogSyslog: "tls://" + listener.Addr().String(), ContainerLogSyslogCA: string(ca)})
 	r.write("stderr", "F", "hello")
-	conn := receive(t, listener, "<30>1 2001-02-03T04:05:06.000000Z a container - stderr - "+prefix+"hello")
+	conn := receive(t, listener, "<30>1 2001-02-03T04:05:06Z a container - stderr - "+prefix+"hello")
 	reload(config.Config{})
 	must(t, conn.Close())
 }
