@@ -25,6 +25,8 @@ func TestParse_ErrorMessages(t *testing.T) {
 		"containerLogMaxFiles: 1":                               {"containerLogMaxFiles", "2 or more"},
 		"endedContainerLogMaxAge: 7d":                           {"endedContainerLogMaxAge", "such as 168h"},
 		"endedContainerLogMaxSize: 500m":                        {"endedContainerLogMaxSize", "from 1Mi"},
+		"containerLogSyslog: logs:514":                          {"containerLogSyslog", "tcp://HOST"},
+		"containerLogSyslogCA: /etc/ca.pem":                     {"containerLogSyslogCA", "not a path"},
 		"podPidsLimit: 1":                                       {"podPidsLimit: 1 is too few", "10 or more"},
 		"proxy: ipvs":                                           {`proxy: "ipvs" should be a section`, "with the keys "},
 		"proxy: {masqueradeAll: 'no'}":                          {`proxy.masqueradeAll: "no" should be true or false`},

@@ -9,12 +9,14 @@ import (
 	"github.com/tripod-cluster/tripod/features/ceph/node/daemons"
 	diagnosticsnode "github.com/tripod-cluster/tripod/features/diagnostics/node"
 	"github.com/tripod-cluster/tripod/features/diagnostics/node/nodeprobe"
+	logforwardnode "github.com/tripod-cluster/tripod/features/logforward/node"
 	powernode "github.com/tripod-cluster/tripod/features/power/node"
 	"github.com/tripod-cluster/tripod/features/security/node/cis"
 	"github.com/tripod-cluster/tripod/features/security/node/hardening"
 	sitednsnode "github.com/tripod-cluster/tripod/features/sitedns/node"
 	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	upgradenode "github.com/tripod-cluster/tripod/features/upgrade/node"
+	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
 
@@ -30,6 +32,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.standbyFeature(),
 		agentFeature(n, d.agent),
 		d.endedLogs.Feature(restTarget{n.Kube.CoreV1().RESTClient()}),
+		logforwardnode.Feature(n, logforwardnode.Logs{Dir: nodeagent.DefaultPodLogsDir, Ended: d.endedLogs.EndedRuns}, d.config.syslogReloaded),
 		powernode.Feature(n, d.agent),
 		feature.Of(feature.Forever("CSI drivers", d.csi.run)),
 		feature.Of(feature.Forever("DRA drivers", d.draClaims.Drivers.Run)),

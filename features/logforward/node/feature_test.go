@@ -54,13 +54,12 @@ func TestFeature_FollowsTheSettingOverTLS(t *testing.T) {
 	current.Store(&config.Config{StateDir: r.dir})
 	reloaded := make(chan struct{}, 1)
 	node := &feature.Node{Name: "a", Log: slog.Default(), Config: func() config.Config { return *current.Load() }}
-	logs := Logs{Dir: filepath.Join(r.dir, "pods"), Ended: func() ([]File, error) { return nil, nil }}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		if err := Feature(node, logs, reloaded).Tasks[0].Run(ctx); !errors.Is(err, context.Canceled) {
+		if err := Feature(node, r.logs(), reloaded).Tasks[0].Run(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("the task ended with %v", err)
 		}
 	})

@@ -153,7 +153,7 @@ func (f *forwarder) refresh() error {
 	}
 	for _, file := range gone {
 		if file.size > max(f.positions.Offsets[file.id], file.readSize) {
-			f.log.Warn("a container log was deleted before it was forwarded", "path", file.Path)
+			f.log.Warn("a container log was deleted before it was forwarded", "path", file.path)
 			f.problems.noteLoss()
 		}
 	}
@@ -209,7 +209,7 @@ func (f *forwarder) read(run *containerRun, b *batch) (more bool, err error) {
 
 // readAt returns nothing if the file has been renamed since the scan.
 func (f *forwarder) readAt(file *logFile, offset int64) ([]byte, error) {
-	opened, err := os.Open(file.Path)
+	opened, err := os.Open(file.path)
 	if err != nil {
 		return nil, ignoreMissing(err)
 	}

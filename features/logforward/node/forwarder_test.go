@@ -15,8 +15,11 @@ import (
 
 	"pgregory.net/rapid"
 
+	podlogsnode "github.com/tripod-cluster/tripod/features/podlogs/node"
 	"github.com/tripod-cluster/tripod/internal/syslog"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
+	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
 const prefix = "shop/web/main: "
@@ -52,13 +55,15 @@ type rig struct {
 	dir                string
 	server             fakeServer
 	forwarder          *forwarder
+	archive            *podlogsnode.Archive
 	restarts, sequence int
 }
 
 func newRig(t rapid.TB, dir string) *rig {
 	r := &rig{t: t, dir: dir, server: fakeServer{lines: map[string][]string{}}}
 	must(t, os.MkdirAll(filepath.Dir(r.current()), 0o700))
-	must(t, os.Mkdir(filepath.Join(dir, "ended"), 0o700))
+	r.archive = podlogsnode.Open(podlogsnode.Config{PodLogsDir: filepath.Join(dir, "pods"), MaxAge: time.Hour, MaxBytes: 1 << 30, Log: slog.Default()})
+	r.archive.Observe(cri.Ref{Namespace: "shop", Name: "web", UID: "uid"}, nil)
 	return r
 }
 
@@ -67,16 +72,9 @@ func (r *rig) current() string {
 }
 
 func (r *rig) start() {
-	ended := func() (files []File, err error) {
-		paths, err := filepath.Glob(filepath.Join(r.dir, "ended/*"))
-		for _, path := range paths {
-			files = append(files, File{Path: path, Namespace: "shop", Pod: "web", PodUID: "uid", Container: "main"})
-		}
-		return files, err
-	}
 	r.forwarder = &forwarder{
 		node: "a", path: filepath.Join(r.dir, PositionsFile), log: slog.New(slog.DiscardHandler),
-		logs: Logs{Dir: filepath.Join(r.dir, "pods"), Ended: ended}, out: &r.server, problems: &problems{},
+		logs: r.logs(), out: &r.server, problems: &problems{},
 	}
 	r.forwarder.load()
 	r.forward()
@@ -97,18 +95,16 @@ func (r *rig) write(stream, tag, content string) {
 func (r *rig) rotate() {
 	r.append("")
 	r.sequence++
-	must(r.t, os.Rename(r.current(), fmt.Sprint(r.current(), ".", r.sequence)))
+	must(r.t, os.Rename(r.current(), fmt.Sprintf("%s.%08d", r.current(), r.sequence)))
 	r.append("")
 }
 
 func (r *rig) endContainer() {
-	paths, err := filepath.Glob(r.current() + "*")
-	must(r.t, err)
-	for _, path := range paths {
-		must(r.t, os.Rename(path, filepath.Join(r.dir, "ended", filepath.Base(path))))
-	}
+	r.archive.KeepContainer("uid", pods.Container{ID: "id", Name: "main", State: pods.Exited, Attempt: r.restarts})
 	r.restarts++
 }
+
+func (r *rig) logs() Logs { return Logs{Dir: filepath.Join(r.dir, "pods"), Ended: r.archive.EndedRuns} }
 
 func (r *rig) forward() (more bool) {
 	r.forwarder.index.nextScan = time.Time{}
@@ -234,5 +230,22 @@ func TestIndex_IdleLogsAreNotScanned(t *testing.T) {
 	r.write("stdout", "F", "first")
 	if r.forward(); len(r.server.lines["stdout"]) != 1 {
 		t.Errorf("got %q, want the first line of the empty file", r.server.lines)
+	}
+}
+
+func TestForward_CatchesUpFromASettledRun(t *testing.T) {
+	r := newRig(t, t.TempDir())
+	r.start()
+	r.server.down = true
+	r.write("stdout", "F", "old")
+	old := time.Now().Add(-time.Hour)
+	must(t, os.Chtimes(r.current(), old, old))
+	r.endContainer()
+	must(t, os.Chtimes(r.archive.EndedRuns()[0].Dir, old, old))
+	r.drain()
+	r.server.down = false
+	r.drain()
+	if got := r.server.lines["stdout"]; !slices.Equal(got, []string{prefix + "old"}) {
+		t.Errorf("got %q, want the line of the ended container", got)
 	}
 }

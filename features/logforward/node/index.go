@@ -9,17 +9,17 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
+
+	podlogsnode "github.com/tripod-cluster/tripod/features/podlogs/node"
 )
 
 const (
 	// headBytes covers the time of a file's first entry, in nanoseconds.
 	headBytes = 30
 	// maxMisses is the number of scans in a row that must miss a file, because one can miss a file that is being renamed.
-	maxMisses = 2
+	maxMisses = 3
 	// recentChange is how long a directory's time is not trusted, because a second change can get the same one.
 	recentChange = 2 * time.Second
 	// settleTime is how long the runtime may still write to the log of an ended container.
@@ -35,7 +35,9 @@ type index struct {
 	runs  []*containerRun
 	byRun map[string]*containerRun
 	// watched has the modification times of the directories, and of the files that have no entry yet.
-	watched  map[string]time.Time
+	watched map[string]time.Time
+	// settled has the directories of ended runs that no longer change.
+	settled  map[string]bool
 	rescan   bool
 	nextScan time.Time
 	scans    int
@@ -48,9 +50,8 @@ type containerRun struct {
 }
 
 type logFile struct {
-	File
+	location
 	id, head string
-	ended    bool
 	info     fs.FileInfo
 	size     int64
 	modified time.Time
@@ -93,20 +94,12 @@ func (x *index) scan(logs Logs) (gone []*logFile, err error) {
 		x.files = map[string]*logFile{}
 	}
 	x.watched, x.rescan = map[string]time.Time{}, false
-	known := map[string]*logFile{}
 	for _, file := range x.files {
-		known[file.Path] = file
 		file.misses++
 	}
-	// Files move only from the first list to the second, so this order finds each at least once.
-	live, liveErr := logs.listLive(func(dir string) { x.watch(dir, modificationTime(dir)) })
-	ended, endedErr := logs.Ended()
-	err = cmp.Or(liveErr, endedErr)
-	for i, file := range slices.Concat(live, ended) {
-		if addErr := ignoreMissing(x.add(file, i >= len(live), known[file.Path])); err == nil {
-			err = addErr
-		}
-	}
+	// Files move only from the living to the ended runs, so this order finds a file that moves meanwhile.
+	live, err := logs.listLive(func(dir string) { x.watch(dir, modificationTime(dir)) })
+	err = errors.Join(err, x.addAll(live), x.addEnded(logs.Ended()))
 	for id, file := range x.files {
 		if file.misses >= maxMisses && err == nil {
 			delete(x.files, id)
@@ -117,31 +110,54 @@ func (x *index) scan(logs Logs) (gone []*logFile, err error) {
 	}
 	x.groupRuns()
 	x.scans++
-	x.rescan, x.nextScan = x.rescan || err != nil, time.Now().Add(scanPauseFactor*time.Since(began))
+	x.rescan, x.nextScan = x.rescan || err != nil, began.Add(max(pollInterval, scanPauseFactor*time.Since(began)))
 	return gone, err
 }
 
-// add takes the file that the previous scan found at the same path, or nil.
-func (x *index) add(f File, ended bool, previous *logFile) error {
-	info, err := os.Stat(f.Path)
-	if err != nil {
-		return err
+// addEnded reads a run's directory only until that has settled, because a node can have 10,000 of them.
+func (x *index) addEnded(runs []podlogsnode.EndedRun) (err error) {
+	settled := map[string]bool{}
+	for _, run := range runs {
+		if settled[run.Dir] = x.settled[run.Dir]; settled[run.Dir] {
+			continue
+		}
+		isOld := time.Since(modificationTime(run.Dir)).Abs() > settleTime
+		files, listErr := listEnded(run)
+		runErr := errors.Join(listErr, x.addAll(files))
+		settled[run.Dir], err = isOld && runErr == nil, cmp.Or(err, runErr)
 	}
-	if previous != nil && os.SameFile(previous.info, info) && info.ModTime().Equal(previous.modified) {
-		previous.misses = 0
-		return nil
+	for _, file := range x.files {
+		if settled[file.endedDir] {
+			file.misses = 0
+		}
 	}
-	opened, err := os.Open(f.Path)
+	x.settled = settled
+	return err
+}
+
+// addAll returns the first error.
+func (x *index) addAll(files []location) (err error) {
+	for _, file := range files {
+		if addErr := ignoreMissing(x.add(file)); err == nil {
+			err = addErr
+		}
+	}
+	return err
+}
+
+func (x *index) add(f location) error {
+	opened, err := os.Open(f.path)
 	if err != nil {
 		return err
 	}
 	defer opened.Close()
-	if info, err = opened.Stat(); err != nil {
+	info, err := opened.Stat()
+	if err != nil {
 		return err
 	}
 	if info.Size() < headBytes {
-		if !ended || time.Since(info.ModTime()).Abs() < settleTime {
-			x.watch(f.Path, info.ModTime())
+		if f.endedDir == "" || time.Since(info.ModTime()).Abs() < settleTime {
+			x.watch(f.path, info.ModTime())
 		}
 		return nil
 	}
@@ -149,10 +165,10 @@ func (x *index) add(f File, ended bool, previous *logFile) error {
 	if err != nil {
 		return err
 	}
-	sum := sha256.Sum256([]byte(runID(f) + head))
+	sum := sha256.Sum256([]byte(f.run + head))
 	id := hex.EncodeToString(sum[:8])
 	file := cmp.Or(x.files[id], &logFile{id: id, head: head})
-	file.File, file.ended, file.misses = f, ended, 0
+	file.location, file.misses = f, 0
 	file.info, file.size, file.modified = info, info.Size(), info.ModTime()
 	x.files[id] = file
 	return nil
@@ -167,30 +183,25 @@ func readHead(file io.ReaderAt) (string, error) {
 	return string(head[:n]), nil
 }
 
-func runID(f File) string {
-	restarts, _, _ := strings.Cut(filepath.Base(f.Path), ".")
-	return f.PodUID + "/" + f.Container + "/" + restarts
-}
-
-// groupRuns orders the files by the times in their heads.
+// groupRuns orders the runs by the times in their heads, so that a container's runs usually arrive in order.
 func (x *index) groupRuns() {
 	x.runs, x.byRun = nil, map[string]*containerRun{}
-	for _, file := range slices.SortedFunc(maps.Values(x.files), func(a, b *logFile) int { return cmp.Compare(a.head, b.head) }) {
-		id := runID(file.File)
-		if x.byRun[id] == nil {
-			x.byRun[id] = &containerRun{id: id, prefix: file.Namespace + "/" + file.Pod + "/" + file.Container + ": "}
-			x.runs = append(x.runs, x.byRun[id])
+	for _, file := range slices.SortedFunc(maps.Values(x.files), func(a, b *logFile) int { return cmp.Compare(a.order, b.order) }) {
+		if x.byRun[file.run] == nil {
+			x.byRun[file.run] = &containerRun{id: file.run, prefix: file.prefix}
+			x.runs = append(x.runs, x.byRun[file.run])
 		}
-		x.byRun[id].files = append(x.byRun[id].files, file)
+		x.byRun[file.run].files = append(x.byRun[file.run].files, file)
 	}
+	slices.SortFunc(x.runs, func(a, b *containerRun) int { return cmp.Compare(a.files[0].head, b.files[0].head) })
 }
 
 // updateSize returns false if the file is no longer at its path.
 func (f *logFile) updateSize() (present bool, err error) {
-	if f.ended && time.Since(f.modified).Abs() > settleTime {
+	if f.endedDir != "" && time.Since(f.modified).Abs() > settleTime {
 		return true, nil
 	}
-	info, err := os.Stat(f.Path)
+	info, err := os.Stat(f.path)
 	if err != nil || !os.SameFile(info, f.info) {
 		return false, ignoreMissing(err)
 	}
