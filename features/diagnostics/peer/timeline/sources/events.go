@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
 
@@ -31,6 +32,7 @@ const (
 )
 
 var (
+	storageCodec      = protobuf.NewSerializer(scheme.Scheme, scheme.Scheme)
 	identifierPattern = regexp.MustCompile(`^[\w.:-]{1,253}$`)
 	// eventPhrases matches the parts of an Event's message that are kept. The rest can quote a Secret, as the output of a
 	// probe does, or an object of another namespace.
@@ -112,7 +114,7 @@ func (w EventWatcher) decodeWarning(ctx context.Context, stored *mvccpb.KeyValue
 		return nil
 	}
 	event := &corev1.Event{}
-	if _, _, err := scheme.Codecs.UniversalDeserializer().Decode(stored.Value, nil, event); err != nil {
+	if _, _, err := storageCodec.Decode(stored.Value, nil, event); err != nil {
 		return nil
 	}
 	event.ResourceVersion = strconv.FormatInt(stored.ModRevision, 10)
