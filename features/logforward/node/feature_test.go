@@ -54,13 +54,12 @@ func TestFeature_FollowsTheSettingOverTLS(t *testing.T) {
 	current.Store(&config.Config{StateDir: r.dir})
 	reloaded := make(chan struct{}, 1)
 	node := &feature.Node{Name: "a", Log: slog.Default(), Config: func() config.Config { return *current.Load() }}
-	logs := Logs{Dir: filepath.Join(r.dir, "pods"), Ended: func() ([]File, error) { return nil, nil }}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		if err := Feature(node, logs, reloaded).Tasks[0].Run(ctx); !errors.Is(err, context.Canceled) {
+		if err := Feature(node, r.logs(), reloaded).Tasks[0].Run(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("the task ended with %v", err)
 		}
 	})
@@ -76,7 +75,7 @@ func TestFeature_FollowsTheSettingOverTLS(t *testing.T) {
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})
 	reload(config.Config{ContainerLogSyslog: "tls://" + listener.Addr().String(), ContainerLogSyslogCA: string(ca)})
 	r.write("stderr", "F", "hello")
-	conn := receive(t, listener, "<30>1 2001-02-03T04:05:06.000000Z a container - stderr - "+prefix+"hello")
+	conn := receive(t, listener, "<30>1 2001-02-03T04:05:06Z a container - stderr - "+prefix+"hello")
 	reload(config.Config{})
 	must(t, conn.Close())
 }
