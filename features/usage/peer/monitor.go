@@ -48,6 +48,8 @@ type Monitor struct {
 	view atomic.Pointer[view]
 	// leading is set once this peer has caught up with the others as the leader.
 	leading atomic.Bool
+	// roundEnded is nil until this peer has run a round.
+	roundEnded atomic.Pointer[time.Time]
 	// rounds counts this peer's rounds. Only run uses it.
 	rounds uint32
 }
@@ -162,14 +164,15 @@ func (m *Monitor) step(ctx context.Context, caches informers.SharedInformerFacto
 	if leader == nil {
 		return stepInterval
 	}
-	gotState, err := m.syncFrom(ctx, leader)
-	if gotState || errors.Is(err, hostapi.ErrUnsupported) {
-		return roundInterval - stepInterval
+	nextRound, err := m.syncFrom(ctx, leader)
+	if errors.Is(err, hostapi.ErrUnsupported) {
+		return roundInterval
 	}
 	if err != nil {
 		m.log.Debug("cannot copy the usage from the leader", "err", err)
+		return stepInterval
 	}
-	return stepInterval
+	return min(max(nextRound, stepInterval), roundInterval)
 }
 
 func (m *Monitor) runRound(ctx context.Context, caches informers.SharedInformerFactory) error {
@@ -203,6 +206,7 @@ func (m *Monitor) runRound(ctx context.Context, caches informers.SharedInformerF
 		m.log.Warn("cannot show a volume's warning on its PVC; retrying", "err", err)
 	}
 	m.publish(next, newSample(next, r.time))
+	m.roundEnded.Store(new(time.Now()))
 	return nil
 }
 

@@ -29,9 +29,14 @@ type syncRequest struct {
 type syncResponse struct {
 	State   *state   `json:"state,omitempty"`
 	Samples []sample `json:"samples,omitempty"`
+	// NextRound is how soon the leader expects a new state. It is not positive if a round is due or running.
+	NextRound time.Duration `json:"nextRoundNanoseconds"`
 }
 
 func (m *Monitor) serveSync(_ context.Context, request syncRequest) (response syncResponse, _ error) {
+	if ended := m.roundEnded.Load(); ended != nil {
+		response.NextRound = roundInterval - time.Since(*ended)
+	}
 	v := m.view.Load()
 	// The leader's state also replaces a higher version, which a wrong clock can have caused.
 	if v.state.Version > request.Version || v.state.Version != request.Version && m.leading.Load() {
@@ -45,22 +50,22 @@ func (m *Monitor) serveSync(_ context.Context, request syncRequest) (response sy
 	return response, nil
 }
 
-// syncFrom copies what another peer has, and reports whether that included a state.
-func (m *Monitor) syncFrom(ctx context.Context, other hostapi.Target) (gotState bool, _ error) {
+// syncFrom copies what another peer has, and returns how soon that peer expects a new state.
+func (m *Monitor) syncFrom(ctx context.Context, other hostapi.Target) (nextRound time.Duration, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	for {
 		v := m.view.Load()
 		response, err := hostapi.Call(ctx, other, syncRoute, syncRequest{Version: v.state.Version, Slots: v.history.slots()})
 		if err != nil {
-			return gotState, err
+			return 0, err
 		}
 		next := v.state
 		if response.State != nil && response.State.Format == format {
-			next, gotState = response.State, true
+			next = response.State
 		}
 		if added := m.publish(next, response.Samples...); added < maxSamplesPerSync {
-			return gotState, nil
+			return response.NextRound, nil
 		}
 	}
 }

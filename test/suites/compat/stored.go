@@ -68,6 +68,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"KIND.jsonl":           {"features/diagnostics/peer/timeline", "Entry"},
 	"authorities.json":     {"internal/pki", "[]Generation"},
 	"last-run.json":        {"features/diagnostics/peer/timeline/sources", "runState"},
+	"load-N.json":          {"features/usage/peer", "sample"},
 	"lived.json":           {"raftfsm", "uptimeRecord"},
 	"meta.json":            {"raftfsm", "snapMeta"},
 	"peer.json":            {"api/peer", "Identity"},
@@ -79,6 +80,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"readdress.json":       {"features/readdress/peer", "storedState"},
 	"replace.json":         {"raftfsm", "replacement"},
 	"samples.jsonl":        {"features/diagnostics/peer/timeline", "Sample"},
+	"usage.json":           {"features/usage/peer", "state"},
 	"yields.json":          {"raftfsm", "yieldRecord"},
 
 	"order.json":  {"features/upgrade/upkeep", "acceptedTask"},
