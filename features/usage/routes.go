@@ -1,6 +1,8 @@
 package usage
 
 import (
+	"time"
+
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -58,6 +60,9 @@ func BoundWarnings(node string, warnings []health.Warning) []health.Warning {
 	bounded := append([]health.Warning(nil), warnings...)
 	shorten := func(text string, maxBytes int) string { return health.Truncate(health.Printable(text), maxBytes) }
 	for i, w := range bounded {
+		if _, err := w.Since.MarshalJSON(); err != nil { // One such time would keep the peers from copying their state.
+			w.Since = time.Time{}
+		}
 		bounded[i] = health.Warning{
 			Code: health.Code(shorten(string(w.Code), 64)), Severity: health.Severity(shorten(string(w.Severity), 16)), Host: node,
 			Subject: shorten(w.Subject, 128), Message: shorten(w.Message, 512), Since: w.Since, NextStep: shorten(w.NextStep, 512),
