@@ -26,14 +26,14 @@ func (s *state) recordEvents(ctx context.Context, client kubernetes.Interface, n
 	defer cancel()
 	attempts := 0
 	for key, v := range s.Volumes {
-		warnings := v.warnings()
-		if len(warnings) == 0 || now.Sub(v.EventAt).Abs() < eventInterval {
+		warning, found := v.warning()
+		if !found || now.Sub(v.EventAt).Abs() < eventInterval {
 			continue
 		}
 		if attempts++; attempts > maxEventsPerRound {
 			break
 		}
-		if _, err := client.CoreV1().Events(v.Claim.Namespace).Create(ctx, newEvent(v.Claim, warnings[0], now), metav1.CreateOptions{}); err != nil {
+		if _, err := client.CoreV1().Events(v.Claim.Namespace).Create(ctx, newEvent(v.Claim, warning, now), metav1.CreateOptions{}); err != nil {
 			lastErr = fmt.Errorf("record an Event for PVC %s: %w", key, err)
 			continue
 		}

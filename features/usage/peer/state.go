@@ -53,7 +53,7 @@ type volumeState struct {
 	Node   string     `json:"node"`
 	Bytes  fill.Level `json:"bytes"`
 	Inodes fill.Level `json:"inodes,omitzero"`
-	// LowSince and FullSince are zero unless the volume has that warning.
+	// LowSince and FullSince are zero unless the volume has that warning. It has at most one.
 	LowSince  time.Time `json:"lowSince,omitzero"`
 	FullSince time.Time `json:"fullSince,omitzero"`
 	// EventAt is when an Event last described the current warning.
@@ -167,8 +167,7 @@ func (v volumeState) next(report usage.VolumeReport, now time.Time) volumeState 
 	if !low || full == v.FullSince.IsZero() {
 		v.EventAt = time.Time{}
 	}
-	// A volume that is full at once gets one warning. An earlier warning stays, because its end would read as good news.
-	v.LowSince, v.FullSince = since(low && (!full || !v.LowSince.IsZero()), v.LowSince, now), since(full, v.FullSince, now)
+	v.LowSince, v.FullSince = since(low && !full, v.LowSince, now), since(full, v.FullSince, now)
 	return v
 }
 

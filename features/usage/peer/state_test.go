@@ -51,7 +51,7 @@ func TestState_WarningsFollowTheLevels(t *testing.T) {
 		{volumeReport(percent(100), none), "volume-full"},
 		{usage.Report{}, "volume-full"}, // noded has just started.
 		{volumeReport(percent(92), none), "volume-filling-up"},
-		{volumeReport(percent(100), none), "volume-full volume-filling-up"},
+		{volumeReport(percent(100), none), "volume-full"},
 		{volumeReport(percent(60), percent(10)), ""},
 		{volumeReport(percent(60), percent(100)), "volume-full"},
 		{volumeReport(usage.Space{Used: -1, Available: 5}, none), "volume-full"},

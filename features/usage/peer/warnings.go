@@ -14,7 +14,9 @@ import (
 func (s *state) warnings() []health.Warning {
 	warnings := s.Workloads.Warnings()
 	for _, v := range s.Volumes {
-		warnings = append(warnings, v.warnings()...)
+		if w, found := v.warning(); found {
+			warnings = append(warnings, w)
+		}
 	}
 	for node, n := range s.Nodes {
 		for name, p := range n.Pools {
@@ -30,28 +32,23 @@ func (s *state) warnings() []health.Warning {
 	return warnings
 }
 
-// warnings returns the most urgent warning first.
-func (v volumeState) warnings() (warnings []health.Warning) {
+// warning returns false if the volume has none.
+func (v volumeState) warning() (health.Warning, bool) {
+	code, problem, began, lacksBytes := health.VolumeFillingUp, "is running out of space", v.LowSince, v.Bytes.Low
 	if !v.FullSince.IsZero() {
-		w := v.warning(health.VolumeFull, "is full", v.Bytes.Full)
-		w.Since = v.FullSince
-		warnings = append(warnings, w)
+		code, problem, began, lacksBytes = health.VolumeFull, "is full", v.FullSince, v.Bytes.Full
 	}
-	if !v.LowSince.IsZero() {
-		w := v.warning(health.VolumeFillingUp, "is running out of space", v.Bytes.Low)
-		w.Since = v.LowSince
-		warnings = append(warnings, w)
+	if began.IsZero() {
+		return health.Warning{}, false
 	}
-	return warnings
-}
-
-func (v volumeState) warning(code health.Code, problem string, lacksBytes bool) health.Warning {
 	level := fmt.Sprintf("%d%% of its inodes are used, so it has room for %d more files%s", v.Inodes.Percent(), v.Inodes.Available, forecast(v.Inodes))
 	if lacksBytes {
 		level = fmt.Sprintf("%d%% of %s are used, and %s are left%s", v.Bytes.Percent(), disks.Bytes(v.Bytes.Capacity()), disks.Bytes(v.Bytes.Available), forecast(v.Bytes))
 	}
 	subject := v.Claim.Namespace + "/" + v.Claim.Name
-	return health.Newf(code, "", "PVC %s %s: %s", subject, problem, level).WithSubject(subject).WithNextStep(v.Claim.nextStep())
+	w := health.Newf(code, "", "PVC %s %s: %s", subject, problem, level)
+	w.Subject, w.Since, w.NextStep = subject, began, v.Claim.nextStep()
+	return w, true
 }
 
 func forecast(l fill.Level) string {
