@@ -46,7 +46,21 @@ type Definition struct {
 	OnDemand bool
 	// Alert names the alert rule on another metric that covers this warning. If it is empty, a rule is generated.
 	Alert string
+	// Relay says when the peers add this warning of a node to their own status.
+	Relay Relay
 }
+
+// Relay says when the peers repeat a warning of noded.
+type Relay int
+
+const (
+	// RelayNever is for advice, and for the problems that the peers learn in another way, such as from the Node.
+	RelayNever Relay = iota
+	// RelayIfLasting is for problems that also occur briefly, during a start or a change.
+	RelayIfLasting
+	// RelayAtOnce is for faults of the hardware.
+	RelayAtOnce
+)
 
 var catalog = map[Code]Definition{}
 

@@ -56,7 +56,7 @@ var (
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-node-is-notready",
 	})
 	NodeFeedDenied = define(Definition{
-		Code: "node-feed-denied", Severity: SeverityWarning,
+		Code: "node-feed-denied", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A node may not read the cluster's settings",
 		NextStep: "Check the ClusterRole and ClusterRoleBinding tripod:node-feed, and any webhook that rejects them or denies the node.",
 	})
@@ -79,7 +79,7 @@ var (
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-nodes-certificate-is-missing-or-expired",
 	})
 	ContainerRuntimeFailing = define(Definition{
-		Code: "container-runtime-failing", Severity: SeverityCritical,
+		Code: "container-runtime-failing", Severity: SeverityCritical, Relay: RelayIfLasting,
 		Title:    "containerd is down or misconfigured",
 		NextStep: "Check `systemctl status containerd` and /etc/containerd/config.toml.",
 		Page:     "operate/containerd.md",
@@ -91,7 +91,7 @@ var (
 		Page:     "operate/containerd.md",
 	})
 	PodSandboxesFailing = define(Definition{
-		Code: "pod-sandboxes-failing", Severity: SeverityWarning,
+		Code: "pod-sandboxes-failing", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "Several pods in a row have failed to start",
 		NextStep: "Read the Events of those pods and `journalctl -u containerd`.",
 		Page:     "troubleshoot/troubleshooting-pods.md",
@@ -103,13 +103,13 @@ var (
 		Page:     "troubleshoot/troubleshooting-nodes.md#a-node-is-notready",
 	})
 	HostNetworkConflict = define(Definition{
-		Code: "host-network-conflict", Severity: SeverityWarning,
+		Code: "host-network-conflict", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A firewall rule or a network setting of the host blocks pod traffic",
 		NextStep: "Remove or change the rule, route or setting that `noded status` names.",
 		Page:     "troubleshoot/troubleshooting-pods.md#a-service-or-pod-is-unreachable",
 	})
 	HostLeftovers = define(Definition{
-		Code: "host-leftovers", Severity: SeverityWarning,
+		Code: "host-leftovers", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A node has services or network rules of another distribution or CNI",
 		NextStep: "Run the command that `noded status` names.",
 		Page:     "install/preflight.md#leftovers-of-another-distribution",
@@ -127,7 +127,7 @@ var (
 		Page:     "troubleshoot/troubleshooting-pods.md#dns-lookups-fail",
 	})
 	DNSSettingsNotApplied = define(Definition{
-		Code: "dns-settings-not-applied", Severity: SeverityWarning,
+		Code: "dns-settings-not-applied", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A node does not use all of the cluster's DNS settings",
 		NextStep: "Run `controld dns`, and upgrade the hosts or remove the entry that the message names.",
 		Page:     "networking/dns.md#check-the-settings",
@@ -157,7 +157,7 @@ var (
 		Page:     "networking/loadbalancers.md",
 	})
 	BGPFailing = define(Definition{
-		Code: "bgp-failing", Severity: SeverityWarning,
+		Code: "bgp-failing", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A BGP session or advertisement is failing",
 		NextStep: "Compare the BGPPeer object with the router's configuration, and check the connection to the router.",
 		Page:     "networking/bgp.md",
@@ -169,19 +169,19 @@ var (
 		Page:     "networking/policies.md",
 	})
 	NodeSupplyFailing = define(Definition{
-		Code: "node-supply-failing", Severity: SeverityWarning,
+		Code: "node-supply-failing", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A node cannot use the built-in registry or apt repository",
 		NextStep: "Read `journalctl -u noded -p warning`, and fix the cause.",
 		Page:     "applications/supply.md",
 	})
 	NodeConfigInvalid = define(Definition{
-		Code: "node-config-invalid", Severity: SeverityWarning,
+		Code: "node-config-invalid", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "noded cannot start again with its configuration file",
 		NextStep: "Correct /etc/noded/noded.yaml, and validate it with `noded config --check`.",
 		Page:     "troubleshoot/troubleshooting-nodes.md#the-configuration-is-rejected",
 	})
 	NodeConfigUnsupported = define(Definition{
-		Code: "node-config-unsupported", Severity: SeverityWarning,
+		Code: "node-config-unsupported", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A node cannot apply some of its settings",
 		NextStep: "Correct or remove those settings in /etc/noded/noded.yaml.",
 		Page:     "troubleshoot/troubleshooting-nodes.md#the-configuration-is-rejected",
@@ -199,13 +199,13 @@ var (
 		Page:     "availability/fencing-nodes.md#run-pods-on-a-lone-surviving-node",
 	})
 	StaticPodFailing = define(Definition{
-		Code: "static-pod-failing", Severity: SeverityWarning,
+		Code: "static-pod-failing", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A static pod has a problem",
 		NextStep: "Correct or remove the manifest that `noded status` names.",
 		Page:     "workloads/static-pods.md",
 	})
 	ImageArchiveInvalid = define(Definition{
-		Code: "image-archive-invalid", Severity: SeverityWarning,
+		Code: "image-archive-invalid", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "An image archive cannot be imported",
 		NextStep: "Replace or remove the archive that `noded status` names.",
 		Page:     "troubleshoot/troubleshooting-pods.md#an-image-is-missing",
@@ -223,7 +223,7 @@ var (
 		Page:     "storage/volume-recovery.md",
 	})
 	VolumeUnstageBlocked = define(Definition{
-		Code: "volume-unstage-blocked", Severity: SeverityWarning,
+		Code: "volume-unstage-blocked", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A node cannot release a volume",
 		NextStep: "Check what still uses the volume on that node, and read the CSI driver's log.",
 		Page:     "storage/csi.md",

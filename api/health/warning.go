@@ -21,6 +21,8 @@ type Warning struct {
 	// Since is when the problem began or was first seen. It is zero if that is unknown.
 	Since    time.Time `json:"since,omitzero"`
 	NextStep string    `json:"nextStep"`
+	// Relayed marks a peer's copy of a node's warning, for the consumers that also ask the node itself.
+	Relayed bool `json:"-"`
 }
 
 // New returns a warning with the severity and the next step from the catalog.

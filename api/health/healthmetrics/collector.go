@@ -20,7 +20,9 @@ func (Collector) Describe(out chan<- *prometheus.Desc) { out <- warningsDesc }
 func (c Collector) Collect(out chan<- prometheus.Metric) {
 	counts := map[health.Code]int{}
 	for _, w := range c.Tracker.Active() {
-		counts[w.Code]++
+		if !w.Relayed { // The node exports it, and a second series would fire a second alert.
+			counts[w.Code]++
+		}
 	}
 	for code, count := range counts {
 		// An unknown code comes from a peer with a later release, which exports it itself.

@@ -18,7 +18,9 @@ var knownToPeers = []health.Code{health.NodeNotReady, health.NodeHeartbeatFailin
 // criticalProblem describes the lasting critical warnings that only the node knows, or returns "" if there are none.
 func criticalProblem(warnings []health.Warning, now time.Time) string {
 	critical := slices.DeleteFunc(slices.Clone(warnings), func(w health.Warning) bool {
-		return w.Severity != health.SeverityCritical || slices.Contains(knownToPeers, w.Code) || now.Sub(w.Since) < criticalProblemDelay
+		definition, _ := health.Lookup(w.Code)
+		isKnown := slices.Contains(knownToPeers, w.Code) || definition.Relay != health.RelayNever
+		return w.Severity != health.SeverityCritical || isKnown || now.Sub(w.Since) < criticalProblemDelay
 	})
 	if len(critical) == 0 {
 		return ""

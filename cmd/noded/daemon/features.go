@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/ceph/node/daemons"
 	diagnosticsnode "github.com/tripod-cluster/tripod/features/diagnostics/node"
 	"github.com/tripod-cluster/tripod/features/diagnostics/node/nodeprobe"
+	hardwarenode "github.com/tripod-cluster/tripod/features/hardware/node"
 	powernode "github.com/tripod-cluster/tripod/features/power/node"
 	"github.com/tripod-cluster/tripod/features/security/node/cis"
 	"github.com/tripod-cluster/tripod/features/security/node/hardening"
@@ -55,11 +56,21 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		upgradenode.Feature(d.node, Upkeep),
 		supplynode.BlobRelay(d.api.client, d.agent.ImageDirs),
 		timeSyncFeature(n),
+		hardwareHealthFeature(n),
 		checker.feature(),
 		d.siteSettingsFeature(reload.reload),
 		feature.Of(feature.Forever("reload", reload.run)),
 	}
 	return list
+}
+
+// hardwareHealthFeature is empty in a noded that is not the host's service, such as that of a test.
+func hardwareHealthFeature(n *feature.Node) feature.Feature {
+	if !isHostService() {
+		return feature.Feature{}
+	}
+	monitor := hardwarenode.NewMonitor(n.Name)
+	return feature.Feature{Tasks: []feature.Task{feature.Forever("hardware health", monitor.Run)}, Warnings: monitor.Warnings}
 }
 
 func (d *daemon) newHealthChecker(featureWarnings func() []health.Warning) *healthChecker {

@@ -20,7 +20,7 @@ func timeSyncFeature(n *feature.Node) feature.Feature {
 
 // runTimeSync keeps this host's chrony configured. A noded that is not the host's noded.service leaves chrony alone.
 func runTimeSync(ctx context.Context, n *feature.Node) {
-	if cgroups, err := os.ReadFile("/proc/self/cgroup"); err != nil || !bytes.Contains(cgroups, []byte("/noded.service")) {
+	if !isHostService() {
 		<-ctx.Done()
 		return
 	}
@@ -29,4 +29,10 @@ func runTimeSync(ctx context.Context, n *feature.Node) {
 		settings, _ := n.Feed.Settings()
 		return settings.Time, nil
 	}, func(s *timeapi.Settings) error { return host.Reconcile(ctx, s, n.Log) }, n.Log)
+}
+
+// isHostService reports whether this process is the host's noded.service.
+func isHostService() bool {
+	cgroups, err := os.ReadFile("/proc/self/cgroup")
+	return err == nil && bytes.Contains(cgroups, []byte("/noded.service"))
 }

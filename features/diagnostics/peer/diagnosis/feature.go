@@ -75,9 +75,9 @@ func (d Doctor) inspect(ctx context.Context) doctor.Inspection {
 	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results, VIP: probe}
 }
 
-// isLeftToOthers also selects the problems of storage pools, of which each node has a more recent view.
+// isLeftToOthers also selects relayed warnings and the problems of storage pools, of which each node has a more recent view.
 func isLeftToOthers(w health.Warning) bool {
-	return isClusterAdvice(w) || w.Code == health.StoragePoolFailing
+	return isClusterAdvice(w) || w.Relayed || w.Code == health.StoragePoolFailing
 }
 
 // isClusterAdvice selects the notes that explain no fault of a host, such as a missing recovery key.
