@@ -59,7 +59,7 @@ WITHOUT_PGO := $(filter-out $(if $(PGO),./cmd/controld),$(PROGRAMS))
 # $(call only_goals,TARGETS) is not empty if the command line names no other target.
 only_goals = $(if $(filter-out $(1) down clean,$(MAKECMDGOALS)),,1)
 # DEPS is the smallest set of packaging/build-deps that serves the targets on the command line.
-BUILD_GOALS := build deb repo bundle images examples
+BUILD_GOALS := build deb repo bundle plugins images examples
 DEPS := $(strip $(if $(call only_goals,$(BUILD_GOALS)),build,$(if $(call only_goals,$(BUILD_GOALS) up redeploy),fleet,\
   $(if $(filter deps,$(MAKECMDGOALS)),full,test))))
 
@@ -125,10 +125,14 @@ repo: deb ## build a signed apt repository of the packages and their dependencie
 BUNDLE_DIR := $(T)
 COMMA := ,
 BUNDLED := $(sort $(subst $(COMMA), ,$(WITH)))
-APPLICATIONS := $(filter-out ceph,$(BUNDLED))
-bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ceph,ingress,prometheus IMAGE_SOURCE=packages ARCH=arm64 FIPS=1 PGO=file SIGNING_KEY=file
+WORKSTATIONS := $(filter windows macos,$(BUNDLED))
+APPLICATIONS := $(filter-out ceph $(WORKSTATIONS),$(BUNDLED))
+bundle: check-release deb $(if $(WORKSTATIONS),plugins) ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ceph,ingress,prometheus,windows,macos IMAGE_SOURCE=packages ARCH=arm64 FIPS=1 PGO=file SIGNING_KEY=file
 	@extra=$$($(if $(APPLICATIONS),IMAGE_ARCH=$(ARCH) examples/build-packages '$(VERSION)' $(A)/examples '$(APPLICATIONS)')); \
-	  BUNDLE_CEPH=$(filter ceph,$(BUNDLED)) BUNDLE_EXTRA=$$extra BUNDLE_RELEASES='$(RELEASE)' packaging/build-repo $(A)/deb "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
+	  BUNDLE_CEPH=$(filter ceph,$(BUNDLED)) BUNDLE_EXTRA="$$extra$(if $(WORKSTATIONS), $$(echo $(T)/plugins/kubectl-tripod-*))" BUNDLE_RELEASES='$(RELEASE)' packaging/build-repo $(A)/deb "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
+
+plugins: ## cross-compile kubectl with the plugin for Windows and macOS in .tripod/plugins; WITH=windows or macos
+	@$(LESS_GC) $(if $(FIPS_MODULE),GOFIPS140=$(FIPS_MODULE)) packaging/build-plugins $(T)/plugins '$(LDFLAGS)' $(or $(WORKSTATIONS),windows macos)
 
 # Refuses an unknown release before the long build.
 check-release:

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // answerTimeout ends a question on a terminal that nobody watches, such as one from `ssh -t`. It also keeps a late
@@ -152,6 +152,5 @@ func interactive(c *cobra.Command) bool {
 // IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	file, _ := w.(*os.File)
-	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS) // A nil file has an invalid descriptor.
-	return err == nil
+	return file != nil && term.IsTerminal(int(file.Fd()))
 }

@@ -96,6 +96,16 @@ func (s sbom) addPackage(ctx context.Context, file string, m bundleMember) error
 	return err
 }
 
+// addProgram records an executable file if it is a Go program, such as the kubectl plugin for a workstation.
+func (s sbom) addProgram(file string, m bundleMember) error {
+	modules, err := modulesInBinary(m.Reader())
+	if err != nil || len(modules) == 0 {
+		return err
+	}
+	s.addModules(s.add(spdxDocumentID, "DESCRIBES", spdxPackage{Name: file, File: file, Purpose: "APPLICATION"}, "pkg:generic/"+url.QueryEscape(file), m.sum), modules)
+	return nil
+}
+
 // ApplicationField is the control field that marks an application package. It holds the Kubernetes version for which
 // the manifests were rendered.
 const ApplicationField = "Tripod-Application"
@@ -123,6 +133,11 @@ func (b *Bundle) AddSBOM(ctx context.Context, name string, date time.Time) error
 		fmt.Fprintln(all.Hash(), file, m.sum)
 		if m.control != "" {
 			if err := s.addPackage(ctx, file, m); err != nil {
+				return fmt.Errorf("%s: %w", m.sourcePath, err)
+			}
+		}
+		if m.Mode&0o100 != 0 {
+			if err := s.addProgram(file, m); err != nil {
 				return fmt.Errorf("%s: %w", m.sourcePath, err)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
+	"runtime"
 )
 
 // fileOps holds the system calls that tests replace.
@@ -36,32 +36,6 @@ type File struct {
 // it renames any, so readers see a mix of old and new files only very briefly. After a power failure, only the first
 // files may be new.
 func WriteTogether(files ...File) error { return osOps.writeTogether(files) }
-
-// Replace is like Write for an existing file. It follows symbolic links and keeps the file's owner, group and mode.
-func Replace(path string, r io.Reader) error {
-	path, err := filepath.EvalSymlinks(path)
-	if err != nil {
-		return err
-	}
-	i, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
-	return osOps.writeWithPermissions(path, r, func(f *os.File) error {
-		if err := f.Chmod(i.Mode().Perm()); err != nil {
-			return err
-		}
-		own, err := f.Stat()
-		if err != nil {
-			return err
-		}
-		oldStat, newStat := i.Sys().(*syscall.Stat_t), own.Sys().(*syscall.Stat_t)
-		if oldStat.Uid == newStat.Uid && oldStat.Gid == newStat.Gid {
-			return nil
-		}
-		return f.Chown(int(oldStat.Uid), int(oldStat.Gid))
-	})
-}
 
 // Rename renames an already synced file within its file system, and makes the new name durable.
 func Rename(from, to string) error { return osOps.renameAndSync(from, to) }
@@ -139,6 +113,9 @@ func (d fileOps) writeTempFile(path string, r io.Reader, setPermissions func(*os
 func (d fileOps) renameAndSync(from, to string) error {
 	if err := d.rename(from, to); err != nil {
 		return err
+	}
+	if runtime.GOOS == "windows" { // The kubectl plugin runs there, and cannot sync a directory that is open for reading.
+		return nil
 	}
 	dir, err := os.Open(filepath.Dir(to))
 	if err != nil {
