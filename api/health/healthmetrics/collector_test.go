@@ -11,7 +11,7 @@ import (
 )
 
 func TestCollector_OneSeriesForEachKnownCode(t *testing.T) {
-	warnings := []health.Warning{{Code: "later-release"}}
+	warnings := []health.Warning{{Code: "later-release"}, {Code: health.DiskWorn, Relayed: true}}
 	for i := range 5000 {
 		warnings = append(warnings, health.New(health.NodeNotReady, "node"+strconv.Itoa(i), "down"))
 	}

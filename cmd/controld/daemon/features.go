@@ -18,6 +18,7 @@ import (
 	cephpeer "github.com/tripod-cluster/tripod/features/ceph/peer"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/diagnosis"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/nodewarnings"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/status"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/why"
@@ -112,6 +113,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		storage.Feature(),
 		diskspeer.Feature(local, storage.Provisioner),
 		usageSource.Feature(),
+		nodewarnings.Feature(p.api.CachedNodes, usageSource),
 		p.version.Feature(),
 		timeService.Feature(), // Its node settings depend on those of p.certs.
 		p.status.Feature(),

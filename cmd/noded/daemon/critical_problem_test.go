@@ -34,3 +34,9 @@ func TestCriticalProblem_NamesWhatOnlyTheNodeKnows(t *testing.T) {
 		})
 	}
 }
+
+func TestCriticalProblem_OmitsRelayedWarnings(t *testing.T) {
+	if got := criticalProblem([]health.Warning{health.New(health.RAIDDegraded, "n1", "it lacks a disk")}, time.Now()); got != "" {
+		t.Errorf("got %q, want nothing, because the peers relay the warning", got)
+	}
+}

@@ -207,7 +207,7 @@ func TestSBOM_ListsPackagesImagesAndModules(t *testing.T) {
 	program, dir := pt.Read(t, self), t.TempDir()
 	debianPackage := pt.Deb(t, "libc++", "1:2+b1", "", nil)
 	image, root := pt.Archive(t, "web.tar", "example.com/web:1", program)
-	pt.Must(t, bundle(t, newSigningKeyFile(t), dir, debianPackage, image, pt.Deb(t, "noded", "1", "Source: tripod\nBuilt-Using: a (= 1), restic (= 0.18.0-1)\n", map[string]string{"usr/bin/noded": program})))
+	pt.Must(t, bundle(t, newSigningKeyFile(t), dir, self, debianPackage, image, pt.Deb(t, "noded", "1", "Source: tripod\nBuilt-Using: a (= 1), restic (= 0.18.0-1)\n", map[string]string{"usr/bin/noded": program})))
 	var doc struct {
 		Packages []struct {
 			SPDXID       string
@@ -232,7 +232,7 @@ func TestSBOM_ListsPackagesImagesAndModules(t *testing.T) {
 	web := "pkg:oci/web@sha256%3A" + root.Encoded() + "?repository_url=example.com%2Fweb&tag=1"
 	for _, want := range []string{"pkg:deb/debian/libc%2B%2B@1%3A2%2Bb1?arch=all " + digest.FromString(pt.Read(t, debianPackage)).Encoded(),
 		"pkg:deb/tripod/noded@1?arch=all CONTAINS pkg:deb/debian/restic@0.18.0-1?arch=source",
-		"it DESCRIBES " + web, web + stdlib, "pkg:deb/tripod/noded@1?arch=all" + stdlib} {
+		"it DESCRIBES " + web, web + stdlib, "pkg:deb/tripod/noded@1?arch=all" + stdlib, "pkg:generic/" + filepath.Base(self) + stdlib} {
 		if !slices.Contains(facts, want) {
 			t.Errorf("want %s, got:\n%s", want, strings.Join(facts, "\n"))
 		}

@@ -123,6 +123,11 @@ func (m *Monitor) NodeHistory(_ context.Context, node string) ([]usage.Load, err
 // NodeWarnings returns the warnings that each node has last reported, by node name. Callers must not modify them.
 func (m *Monitor) NodeWarnings() map[string][]health.Warning { return m.view.Load().nodeWarnings }
 
+// NodeReportTime returns when a node last reported, or zero if it never has.
+func (m *Monitor) NodeReportTime(node string) time.Time {
+	return m.view.Load().state.Nodes[node].Reported
+}
+
 // CephTimeLeft returns a phrase such as "about 3 hours" if Ceph grows steadily, and whether Ceph is running out of space.
 func (m *Monitor) CephTimeLeft() (left string, low bool) {
 	level := m.view.Load().state.Ceph

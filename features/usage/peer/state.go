@@ -41,6 +41,8 @@ type nodeState struct {
 	Load     usage.Load           `json:"load,omitzero"`
 	Pools    map[string]poolState `json:"pools,omitempty"`
 	Warnings []health.Warning     `json:"warnings,omitempty"`
+	// Reported is when the node last answered.
+	Reported time.Time `json:"reported,omitzero"`
 }
 
 type poolState struct {
@@ -97,7 +99,7 @@ func (s *state) next(r round) *state {
 }
 
 func (n nodeState) next(name string, report usage.Report, now time.Time) nodeState {
-	next := nodeState{Load: n.Load, Pools: map[string]poolState{}, Warnings: usage.BoundWarnings(name, report.Warnings)}
+	next := nodeState{Load: n.Load, Pools: map[string]poolState{}, Warnings: usage.BoundWarnings(name, report.Warnings), Reported: now}
 	if l := report.Load; l != nil && l.MilliCPU >= 0 && l.MilliCPU < maxMilliCPU && l.MemoryBytes >= 0 && l.MemoryBytes < maxMemoryBytes {
 		next.Load = usage.Load{Time: now, MilliCPU: l.MilliCPU, MemoryBytes: l.MemoryBytes}
 	}

@@ -23,6 +23,8 @@ const (
 	// holdTime keeps a warning that is no longer reported. A restarted noded needs a minute to repeat all its checks, and is
 	// asked once a minute.
 	holdTime = 150 * time.Second
+	// maxReportAge ends the warnings of a node that is Ready but does not answer, for example after a rollback.
+	maxReportAge = 15 * time.Minute
 
 	// maxPerCode keeps the status small if all nodes have the same problem.
 	maxPerCode      = 100
@@ -31,10 +33,17 @@ const (
 	maxSubjectBytes = 100
 )
 
-// Feature relays the warnings that reported returns by node name.
-func Feature(nodes func() []*corev1.Node, reported func() map[string][]health.Warning) feature.Feature {
+// Reports has the last report of each node.
+type Reports interface {
+	// NodeWarnings is indexed by node name.
+	NodeWarnings() map[string][]health.Warning
+	NodeReportTime(node string) time.Time
+}
+
+// Feature relays the warnings of the nodes that exist.
+func Feature(nodes func() []*corev1.Node, reports Reports) feature.Feature {
 	var r relay
-	return feature.Feature{Warnings: func() []health.Warning { return r.update(nodes(), reported(), time.Now()) }}
+	return feature.Feature{Warnings: func() []health.Warning { return r.update(nodes(), reports, time.Now()) }}
 }
 
 // relay is safe for concurrent use.
@@ -59,15 +68,19 @@ type entry struct {
 
 // update returns the warnings to show. It leaves out a node that is not Ready, because its report is outdated and it has a
 // warning already.
-func (r *relay) update(nodes []*corev1.Node, reported map[string][]health.Warning, now time.Time) (warnings []health.Warning) {
+func (r *relay) update(nodes []*corev1.Node, reports Reports, now time.Time) (warnings []health.Warning) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := map[string]nodeWarnings{}
+	next, reported := map[string]nodeWarnings{}, reports.NodeWarnings()
 	for _, node := range nodes {
 		if len(reported[node.Name])+len(r.nodes[node.Name]) == 0 || !kubenode.IsReady(node) {
 			continue
 		}
-		entries := r.nodes[node.Name].next(node.Name, reported[node.Name], now)
+		reportTime := reports.NodeReportTime(node.Name)
+		if now.Sub(reportTime) > maxReportAge {
+			continue
+		}
+		entries := r.nodes[node.Name].next(node.Name, reported[node.Name], reportTime)
 		for _, e := range entries {
 			next[node.Name] = entries
 			if e.shown {
@@ -84,7 +97,8 @@ func (r *relay) update(nodes []*corev1.Node, reported map[string][]health.Warnin
 	return warnings
 }
 
-func (previous nodeWarnings) next(node string, reported []health.Warning, now time.Time) nodeWarnings {
+// next measures ages at the time of the report, so that an old report does not make a brief problem a lasting one.
+func (previous nodeWarnings) next(node string, reported []health.Warning, reportTime time.Time) nodeWarnings {
 	next := nodeWarnings{}
 	for _, w := range reported {
 		definition, _ := health.Lookup(w.Code)
@@ -94,21 +108,21 @@ func (previous nodeWarnings) next(node string, reported []health.Warning, now ti
 		}
 		e, known := previous[k]
 		if !known {
-			e.firstSeen = now
+			e.firstSeen = reportTime
 		}
 		since := e.warning.Since // A restart of noded resets that of w.
-		if since.IsZero() && w.Since.Unix() > 0 && w.Since.Before(now) {
+		if since.IsZero() && w.Since.Unix() > 0 && w.Since.Before(reportTime) {
 			since = w.Since
 		}
 		// The node's time lets a peer that has just started agree with the others. It is useless if that clock is ahead.
-		isLasting := now.Sub(e.firstSeen) >= lastingAfter || !since.IsZero() && now.Sub(since) >= lastingAfter
+		isLasting := reportTime.Sub(e.firstSeen) >= lastingAfter || !since.IsZero() && reportTime.Sub(since) >= lastingAfter
 		e.warning = health.New(w.Code, node, message(node, w.Message)).WithSubject(k.subject)
 		e.warning.Since = since
-		e.lastSeen, e.shown = now, e.shown || isLasting || definition.Relay == health.RelayAtOnce
+		e.lastSeen, e.shown = reportTime, e.shown || isLasting || definition.Relay == health.RelayAtOnce
 		next[k] = e
 	}
 	for k, e := range previous {
-		if _, current := next[k]; !current && e.shown && now.Sub(e.lastSeen) < holdTime && len(next) < maxPerNode {
+		if _, current := next[k]; !current && e.shown && reportTime.Sub(e.lastSeen) < holdTime && len(next) < maxPerNode {
 			next[k] = e
 		}
 	}

@@ -16,6 +16,17 @@ import (
 
 var start = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 
+// report is the last one of the node n1.
+type report struct {
+	time     time.Time
+	warnings []health.Warning
+}
+
+func (r report) NodeWarnings() map[string][]health.Warning {
+	return map[string][]health.Warning{"n1": r.warnings}
+}
+func (r report) NodeReportTime(string) time.Time { return r.time }
+
 func oneNode(ready corev1.ConditionStatus) []*corev1.Node {
 	return []*corev1.Node{{
 		ObjectMeta: metav1.ObjectMeta{Name: "n1"},
@@ -25,7 +36,7 @@ func oneNode(ready corev1.ConditionStatus) []*corev1.Node {
 
 func TestRelay_Histories(t *testing.T) {
 	type step struct {
-		at time.Duration
+		at, reportAge time.Duration
 		// since is when the node says that the warning began.
 		since                    time.Duration
 		cleared, dead, isRemoved bool
@@ -44,20 +55,22 @@ func TestRelay_Histories(t *testing.T) {
 		"noded restarts": {health.HostLeftovers, []step{
 			{at: time.Hour, want: true}, {at: 62 * minute, cleared: true, want: true}, {at: 63 * minute, since: 62 * minute, want: true},
 		}},
-		"dead node":          {health.DiskWorn, []step{{want: true}, {dead: true}, {cleared: true}}},
-		"removed node":       {health.DiskWorn, []step{{want: true}, {isRemoved: true}, {cleared: true}}},
-		"known from a Node":  {health.NodePressure, []step{{at: time.Hour}}},
-		"critical component": {health.ClusterDNSFailing, []step{{at: time.Hour}}},
-		"not a node's code":  {health.QuorumLost, []step{{at: time.Hour}}},
-		"advice":             {health.DiskUnchecked, []step{{at: time.Hour}}},
+		"brief problem before an outage": {health.BGPFailing, []step{{}, {at: 10 * minute, reportAge: 10 * minute}}},
+		"silent node":                    {health.DiskWorn, []step{{want: true}, {at: time.Hour, reportAge: time.Hour}}},
+		"dead node":                      {health.DiskWorn, []step{{want: true}, {dead: true}, {cleared: true}}},
+		"removed node":                   {health.DiskWorn, []step{{want: true}, {isRemoved: true}, {cleared: true}}},
+		"known from a Node":              {health.NodePressure, []step{{at: time.Hour}}},
+		"critical component":             {health.ClusterDNSFailing, []step{{at: time.Hour}}},
+		"not a node's code":              {health.QuorumLost, []step{{at: time.Hour}}},
+		"advice":                         {health.DiskUnchecked, []step{{at: time.Hour}}},
 	} {
 		var r relay
 		for i, s := range c.steps {
 			nodes := oneNode(corev1.ConditionTrue)
-			reported := map[string][]health.Warning{"n1": {{Code: c.code, Message: "on n1, it is broken", Since: start.Add(s.since)}}}
+			reported := report{start.Add(s.at - s.reportAge), []health.Warning{{Code: c.code, Message: "on n1, it is broken", Since: start.Add(s.since)}}}
 			switch {
 			case s.cleared:
-				reported = nil
+				reported.warnings = nil
 			case s.dead:
 				nodes = oneNode(corev1.ConditionUnknown)
 			case s.isRemoved:
@@ -89,7 +102,7 @@ func TestProperty_NodeControlsOnlyBoundedTextAboutItself(t *testing.T) {
 		var r relay
 		for range 3 {
 			reported := append([]health.Warning{{Code: health.DiskErrors}}, rapid.SliceOfN(warning, 0, 40).Draw(t, "warnings")...)
-			got := r.update(oneNode(corev1.ConditionTrue), map[string][]health.Warning{"n1": reported}, start)
+			got := r.update(oneNode(corev1.ConditionTrue), report{start, reported}, start)
 			if len(got) == 0 || len(got) > maxPerNode {
 				t.Fatalf("got %d warnings, want 1 to %d", len(got), maxPerNode)
 			}
