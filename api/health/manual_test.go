@@ -28,7 +28,7 @@ func alertName(d Definition) string {
 	}
 	name := "Tripod"
 	for word := range strings.SplitSeq(string(d.Code), "-") {
-		if slices.Contains([]string{"api", "bgp", "bmc", "ca", "dns", "vip"}, word) {
+		if slices.Contains([]string{"api", "bgp", "bmc", "ca", "dns", "raid", "vip"}, word) {
 			word = strings.ToUpper(word)
 		}
 		name += strings.ToUpper(word[:1]) + word[1:]
