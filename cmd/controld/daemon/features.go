@@ -20,6 +20,7 @@ import (
 	consolepeer "github.com/tripod-cluster/tripod/features/console/peer"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/diagnosis"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/export"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/nodewarnings"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/status"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/why"
@@ -125,6 +126,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		storage.Feature(),
 		trash.Feature(),
 		usageSource.Feature(),
+		nodewarnings.Feature(p.api.CachedNodes, usageSource),
 		p.version.Feature(),
 		timeService.Feature(), // Its node settings depend on those of p.certs.
 		p.status.Feature(),
