@@ -128,6 +128,7 @@ func TestArchive_LogsOutliveThePodAndARestart(t *testing.T) {
 		{"ns1", podlogsapi.Query{Tail: 1}, "last|exit 3"},
 		{"ns1", podlogsapi.Query{Tail: 2}, "out of memory|last|exit 3"},
 		{"ns1", podlogsapi.Query{Tail: 2, From: epoch.UnixNano() + 2}, "last|exit 3"},
+		{"ns1", podlogsapi.Query{Newest: true, LimitBytes: 600}, "out of memory|last|exit 3"},
 		{"ns1", podlogsapi.Query{Until: epoch.UnixNano()}, "first"},
 		{"ns1", podlogsapi.Query{Since: epoch.Add(time.Hour).UnixNano()}, ""},
 		{"ns1", podlogsapi.Query{Container: "other"}, ""},

@@ -98,14 +98,14 @@ func (s *scanner) scanEntries(data []byte) {
 	if len(data) == 0 {
 		return
 	}
-	nextMatch, nextPartial := -1, -1
+	nextMatch, nextPartial, rare := -1, -1, rarestByte(data, s.grep)
 	if isOutside(s.window(), entryTime(data), lastEntryTime(data)) {
 		nextMatch = len(data)
 	}
 	for position := 0; position < len(data); {
 		if !s.hasOpenLine() {
 			if nextMatch < position {
-				nextMatch = position + indexOrLength(data[position:], s.grep)
+				nextMatch = position + indexOrLength(data[position:], s.grep, rare)
 			}
 			if nextPartial < position {
 				nextPartial = position + indexOfPartialTag(data[position:])
@@ -122,9 +122,36 @@ func (s *scanner) scanEntries(data []byte) {
 	}
 }
 
-func indexOrLength(data, text []byte) int {
-	if i := bytes.Index(data, text); i >= 0 {
-		return i
+// rarestByte returns the offset of the byte of text that is least frequent in the start of data.
+func rarestByte(data, text []byte) (offset int) {
+	var counts [256]int
+	for _, b := range data[:min(len(data), 2048)] {
+		counts[b]++
+	}
+	for i, b := range text {
+		if counts[b] < counts[text[offset]] {
+			offset = i
+		}
+	}
+	return offset
+}
+
+// indexOrLength is bytes.Index, but returns len(data) if there is no match. bytes.Index is fast only while the first byte
+// of the text is rare, so this looks for the byte at the offset rare instead.
+func indexOrLength(data, text []byte, rare int) int {
+	position := 0
+	for misses := 0; len(text) > 0 && position+len(text) <= len(data) && misses <= 4+position/32; misses++ {
+		i := bytes.IndexByte(data[position+rare:], text[rare])
+		if i < 0 {
+			return len(data)
+		}
+		if position += i; bytes.HasPrefix(data[position:], text) {
+			return position
+		}
+		position++
+	}
+	if i := bytes.Index(data[position:], text); i >= 0 {
+		return position + i
 	}
 	return len(data)
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -77,6 +78,12 @@ func TestScanner_CutsALongLineButSearchesAllOfIt(t *testing.T) {
 	}
 }
 
+func cpuTime(b *testing.B) time.Duration {
+	var usage syscall.Rusage
+	must(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
 // BenchmarkSearch searches 100 MiB.
 func BenchmarkSearch(b *testing.B) {
 	a := openTestArchive(b)
@@ -93,9 +100,11 @@ func BenchmarkSearch(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(100 << 20)
 			b.ReportAllocs()
+			began := cpuTime(b)
 			for b.Loop() {
 				find(b, a, "ns1", q)
 			}
+			b.ReportMetric((cpuTime(b)-began).Seconds()*1000/float64(b.N), "cpu-ms/op")
 		})
 	}
 }

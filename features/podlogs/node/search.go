@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -207,6 +208,10 @@ func (s *search) addLines(ctx context.Context, r openRun) error {
 // findTail returns the time at which the last Tail matching lines begin, or 0 if all are wanted.
 func (s *search) findTail(ctx context.Context, r openRun) (start int64, err error) {
 	q := s.query.Query
+	if q.Newest { // No more lines than these can be candidates, so the earlier ones need not be copied.
+		most := s.page.Limit()/new(podlogsapi.Record).Size() + 1
+		q.Tail = min(cmp.Or(q.Tail, most), most)
+	}
 	if q.Tail == 0 {
 		return 0, nil
 	}
