@@ -24,6 +24,8 @@ type Status struct {
 	SkippedNodes []string `json:"skippedNodes,omitempty"`
 	// Steps identifies the unfinished steps that stop a peer. A step holds the disruption lock only while it is listed.
 	Steps []string `json:"-"`
+	// Hosts has the names of the hosts that the operation is restarting now, if it knows them.
+	Hosts []string `json:"-"`
 	// MayRestart has the name and addresses of a host that may still restart, because its task has outlasted the stopped
 	// operation.
 	MayRestart []string `json:"-"`

@@ -275,6 +275,9 @@ func (c *Config) validate() error {
 	if err := c.LDAP.Validate(); err != nil {
 		return fmt.Errorf("ldap.%w", err)
 	}
+	if err := c.validateNotifications(); err != nil {
+		return err
+	}
 	if err := c.validateBackups(); err != nil {
 		return err
 	}

@@ -58,6 +58,12 @@ type SiteConfig struct {
 	ControllerBurst int `json:"controllerBurst,omitempty"`
 	// SchedulerConfig is the path of a KubeSchedulerConfiguration. Empty uses the defaults.
 	SchedulerConfig string `json:"schedulerConfig,omitempty" file:"scheduler"`
+	// NotifyMail is the mail server and the recipients to which the site sends its warnings.
+	NotifyMail MailConfig `json:"notifyMail,omitzero" apply:"live"`
+	// NotifyWebhook is an HTTP server to which the site posts its warnings as JSON.
+	NotifyWebhook WebhookConfig `json:"notifyWebhook,omitzero" apply:"live"`
+	// NotifySyslog is a syslog server to which the site sends its warnings.
+	NotifySyslog SyslogConfig `json:"notifySyslog,omitzero" apply:"live"`
 	// SnapshotInterval is the time between snapshots, from `1m` to `744h`. `0s` disables the schedule.
 	SnapshotInterval Duration `json:"snapshotInterval,omitempty" apply:"live"`
 	// SnapshotKeep is the number of scheduled snapshots to keep on each peer and at each destination, from 1 to 10000.

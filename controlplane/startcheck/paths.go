@@ -21,7 +21,8 @@ func CredentialFiles(cfg peer.Config, unit sandbox.Unit) error {
 	return checkVisible(unit,
 		cfg.SnapshotS3.CAFile, cfg.SnapshotS3.AccessKeyFile, cfg.SnapshotS3.SecretKeyFile, cfg.SnapshotSSH.KeyFile,
 		cfg.BackupS3.CAFile, cfg.BackupS3.AccessKeyFile, cfg.BackupS3.SecretKeyFile, cfg.BackupSSH.KeyFile,
-		cfg.LDAP.CAFile, cfg.LDAP.BindPasswordFile)
+		cfg.LDAP.CAFile, cfg.LDAP.BindPasswordFile,
+		cfg.NotifyMail.CAFile, cfg.NotifyMail.PasswordFile, cfg.NotifyWebhook.CAFile, cfg.NotifyWebhook.URLFile, cfg.NotifySyslog.CAFile)
 }
 
 func checkVisible(unit sandbox.Unit, paths ...string) (err error) {

@@ -49,7 +49,7 @@ func (h *Hosts) Unfinished(ctx context.Context) (found []operation.Status, _ err
 	shutdowns, err := h.shutdowns(ctx, true)
 	for _, s := range shutdowns {
 		status := operation.Status{
-			Kind: operation.PeerPower, State: operation.Running, Steps: []string{s.step()},
+			Kind: operation.PeerPower, State: operation.Running, Steps: []string{s.step()}, Hosts: []string{s.node.Name},
 			Progress: fmt.Sprintf("the request for %s is in the phase %s", s.node.Name, s.request.Phase),
 		}
 		if s.request.Phase == machine.Pending {

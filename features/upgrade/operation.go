@@ -27,6 +27,9 @@ func (k *Coordinator) Unfinished(ctx context.Context) ([]operation.Status, error
 	}
 	if p.Runs() {
 		s.State, s.Cancel, s.Steps = operation.Running, "controld upgrade pause; controld upgrade cancel", []string{p.hostStep()}
+		if h, _ := p.Current(); h.Name != "" {
+			s.Hosts = []string{h.Name}
+		}
 	}
 	// A timeout or a pause stops the plan and ends its disruption lock, but does not stop apt on the host.
 	if h, _ := p.Current(); !p.Runs() && p.mayStopPeerOn(h) && p.unreportedTask() != "" {

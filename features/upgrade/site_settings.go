@@ -34,7 +34,7 @@ type PeerFile struct {
 }
 
 // keysAfterFloor has the keys of controld.yaml that 0.2.0 lacks. It does not start with a file that has one of them.
-var keysAfterFloor = []string{"ldap", "backupKeepDaily", "backupKeepWeekly", "backupKeepMonthly"}
+var keysAfterFloor = []string{"ldap", "notifyMail", "notifyWebhook", "notifySyslog", "backupKeepDaily", "backupKeepWeekly", "backupKeepMonthly"}
 
 func isKeyAfterFloor(key string) bool {
 	return slices.ContainsFunc(keysAfterFloor, func(later string) bool { return strings.EqualFold(later, key) })

@@ -90,6 +90,19 @@
 # See /usr/share/doc/controld/docs/security/login.md.
 #ldap: {}
 
+# Where the site sends its warnings. `controld notify test` tries these settings.
+# See /usr/share/doc/controld/docs/operate/notifications.md.
+# Mail, for example:
+# {server: mail.example.com, from: tripod@example.com, to: [ops@example.com],
+#  username: tripod, passwordFile: /etc/controld/mail-password}
+#notifyMail: {}
+
+# A webhook, for example: {urlFile: /etc/controld/webhook-url}
+#notifyWebhook: {}
+
+# A syslog server, for example: {server: "tls://logs.example.com"}
+#notifySyslog: {}
+
 # AuthorizationConfiguration file that replaces the default authorizer chain. It must
 # include Node and RBAC. When it changes, the peers restart one at a time.
 #authorizationConfig: ""

@@ -16,6 +16,7 @@ import (
 func restoreDrillConfig(c peer.Config) peer.Config {
 	c.SnapshotS3, c.SnapshotSSH = snapshotapi.S3Config{}, snapshotapi.SSHConfig{}
 	c.AuditWebhook = ""
+	c.NotifyMail, c.NotifyWebhook, c.NotifySyslog = peer.MailConfig{}, peer.WebhookConfig{}, peer.SyslogConfig{}
 	for _, name := range []string{"MutatingAdmissionWebhook", "ValidatingAdmissionWebhook"} {
 		c.EnableAdmissionPlugins = slices.DeleteFunc(slices.Clone(c.EnableAdmissionPlugins), func(s string) bool { return s == name })
 		if !slices.Contains(c.DisableAdmissionPlugins, name) {

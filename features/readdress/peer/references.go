@@ -102,6 +102,8 @@ func settingReferences(cfg peer.Config, apiNames []string, mapping addressmap.Ma
 		{"backupS3.endpoint", cfg.BackupS3.Endpoint},
 		{"backupSSH.address", cfg.BackupSSH.Address},
 		{"ldap.urls", strings.Join(cfg.LDAP.URLs, " ")},
+		{"notifyMail.server", cfg.NotifyMail.Server},
+		{"notifySyslog.server", cfg.NotifySyslog.Server},
 		{"The list of `controld certificates names`", strings.Join(apiNames, " ")},
 	} {
 		if address := findOldAddress(setting.value, mapping); address != "" {

@@ -69,10 +69,12 @@ var keyRules = []keyRule{
 	{"/tripod/site-reports/", fromSnapshot, ""},       // Each peer reports again.
 	{"/tripod/upkeep/", fromSnapshot, ""},             // Each host reports again.
 	{"/tripod/readdress", fromSnapshot, ""},           // The leader repeats later moves on the restored objects.
+	{"/tripod/notify/silences", fromSnapshot, ""},     // Each ends at a fixed time.
 	// These take effect only for the cluster ID that they name, which a restore changes.
 	{"/tripod/backup/holds/", fromSnapshot, ""},
 	{"/tripod/fencing/leases/", fromSnapshot, ""},
 	{"/tripod/host-replacements/", fromSnapshot, ""},
+	{"/tripod/notify/state", fromSnapshot, ""},
 	{"/tripod/operations/", fromSnapshot, ""},
 	{"/tripod/poweroff/", fromSnapshot, ""},
 	{"/tripod/replaced", fromSnapshot, ""},

@@ -96,6 +96,9 @@ func drawValues(t *rapid.T) peer.SiteConfig {
 		URLs: []string{"ldaps://ldap.example.com"}, CAFile: "ca", BindDN: awkwardText.Draw(t, "bindDN"), BindPasswordFile: "key",
 		UserBase: "dc=example", GroupBase: "dc=example", GroupFilter: "(member:1.2.840.113556.1.4.1941:={dn})", Lifetime: peer.Duration(time.Hour),
 	})
+	maybe(t, &c.NotifyMail, peer.MailConfig{Server: "mail.example.com", From: "a@example.com", To: []string{"b@example.com"}, Username: "a", PasswordFile: "key"})
+	maybe(t, &c.NotifyWebhook, peer.WebhookConfig{URLFile: "key", CAFile: "ca"})
+	maybe(t, &c.NotifySyslog, peer.SyslogConfig{Server: "tls://logs.example.com", CAFile: "ca"})
 	bucket := snapshotapi.S3Config{Endpoint: "https://s3.example.com", Bucket: awkwardText.Draw(t, "bucket"), AccessKeyFile: "access", SecretKeyFile: "key"}
 	maybe(t, &bucket.CAFile, "ca")
 	maybe(t, &c.SnapshotS3, bucket)

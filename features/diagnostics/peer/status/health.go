@@ -50,6 +50,21 @@ func (c *Collector) runHealthChecks(ctx context.Context) error {
 	return nil
 }
 
+// Check runs the basic checks now, and the detailed ones if asked to. It returns the warnings of the latest run of each.
+// complete reports whether this call has run all checks to their end.
+func (c *Collector) Check(ctx context.Context, detailed bool) (warnings []health.Warning, complete bool) {
+	started := time.Now()
+	// A caller that gives up must not make the checks fail, because their results are recorded.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), basicCheckInterval)
+	defer cancel()
+	s := c.basicStatus(ctx)
+	c.runBasicChecks(&s, started)
+	if detailed = detailed && s.Ready; detailed {
+		c.runDetailedChecks(ctx, &s, started)
+	}
+	return c.Health.Active(), detailed && ctx.Err() == nil
+}
+
 // checkSchedule decides when the detailed checks run in the background. It is safe for concurrent use.
 type checkSchedule struct {
 	mu  sync.Mutex

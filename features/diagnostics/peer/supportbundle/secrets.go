@@ -85,7 +85,7 @@ func addConfiguredCredentials(redactor *redact.Redactor, cfg peer.Config) {
 	for _, path := range []string{
 		cfg.SnapshotS3.AccessKeyFile, cfg.SnapshotS3.SecretKeyFile, cfg.SnapshotSSH.KeyFile,
 		cfg.BackupS3.AccessKeyFile, cfg.BackupS3.SecretKeyFile, cfg.BackupSSH.KeyFile,
-		cfg.LDAP.BindPasswordFile,
+		cfg.LDAP.BindPasswordFile, cfg.NotifyMail.PasswordFile, cfg.NotifyWebhook.URLFile,
 	} {
 		if content, err := inputlimit.File.ReadFile(path); err == nil {
 			redactor.Add(string(content))

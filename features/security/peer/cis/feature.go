@@ -77,5 +77,6 @@ func namedFiles(c peer.Config) []string {
 		c.SnapshotS3.CAFile, c.SnapshotS3.AccessKeyFile, c.SnapshotS3.SecretKeyFile, c.SnapshotSSH.KeyFile,
 		c.BackupS3.CAFile, c.BackupS3.AccessKeyFile, c.BackupS3.SecretKeyFile, c.BackupSSH.KeyFile,
 		c.LDAP.CAFile, c.LDAP.BindPasswordFile,
+		c.NotifyMail.CAFile, c.NotifyMail.PasswordFile, c.NotifyWebhook.CAFile, c.NotifyWebhook.URLFile, c.NotifySyslog.CAFile,
 	}
 }
