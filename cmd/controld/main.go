@@ -76,7 +76,7 @@ func root() *cobra.Command {
 	views := inspectProgram(f)
 	cli.AddGroup(c, "Set up", preflightCommand(f), initCommand(f), joinCommand(f), tokenCommand(), configCommand(f), resetCommand(f))
 	cli.AddGroup(c, "Inspect", views.StatusCommand(), views.WhyCommand(), views.WhatifCommand(), doctorCommand(f), views.ReportCommand(), supportBundleCommand(f))
-	cli.AddGroup(c, "Operate", memberCommand(), nodeCommand(), upgradeCommand(), networksCommand(), dnsCommand(), storageCommand(), volumeCommand(), readdressCommand(), fencingCommand(), poweroffCommand())
+	cli.AddGroup(c, "Operate", memberCommand(), nodeCommand(), upgradeCommand(), notifyCommand(), networksCommand(), dnsCommand(), storageCommand(), volumeCommand(), readdressCommand(), fencingCommand(), poweroffCommand())
 	cli.AddGroup(c, "Run applications", supplyCommand(f), applicationsCommand(f), importCommand(), schedulerCommand())
 	cli.AddGroup(c, "Secure", kubeconfigCommand(f), loginCommand(), certificatesCommand(), encryptionCommand(), hardenCommand(), auditCommand())
 	cli.AddGroup(c, "Back up and recover", backupCommand(f), snapshotCommand(f), recoveryKeyCommand(), recoverCommand(f), followCommand(f))

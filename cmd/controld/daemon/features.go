@@ -24,6 +24,7 @@ import (
 	diskspeer "github.com/tripod-cluster/tripod/features/disks/peer"
 	loginpeer "github.com/tripod-cluster/tripod/features/login/peer"
 	"github.com/tripod-cluster/tripod/features/networks/addresspool"
+	notifypeer "github.com/tripod-cluster/tripod/features/notify/peer"
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
 	readdresspeer "github.com/tripod-cluster/tripod/features/readdress/peer"
@@ -136,6 +137,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		revocation.Service{Peer: local, Ledger: ledger, Observer: p.seenCertificates, IgnoresRevocations: upgrades.Upgrades.NodeIgnoresRevocations}.Feature(),
 		loginpeer.Feature(local, ledger, p.recordAuditEvent),
 		auditpeer.Feature(local),
+		notifypeer.Feature(local, p.status.Check),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),

@@ -1,0 +1,102 @@
+package notify
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tripod-cluster/tripod/api/health"
+)
+
+// isHostDown reports whether a code says that a host, or one of its daemons, is gone.
+func isHostDown(code health.Code) bool {
+	return code == health.PeerUnreachable || code == health.NodeNotReady
+}
+
+// consequences has the codes that a dead host or planned work can cause. Any other code is a problem of its own.
+var consequences = []health.Code{
+	health.PeerNotServing, health.PeerStarting, health.PeerLagging, health.PeerNotVoting, health.PeerDataOutdated, health.StatusIncomplete,
+	health.NodeUnreachable, health.NodeCriticalProblem, health.NodeOffline, health.NodeHeartbeatFailing, health.PodsFrozen,
+	health.PodNetworkFailing, health.NetworkPoliciesFailing, health.NodeSupplyFailing, health.BGPFailing, health.ServingCertificateInvalid,
+	health.FencingDegraded, health.FencingAgentFailing, health.PowerControlFailing, health.TimeNotSynchronized,
+	health.CephUnhealthy, health.CephHealthUnknown, health.CephClientProblem, health.VolumeUnprotected, health.BackupVolumeLeftOut,
+	health.SupplyIncomplete, health.DNSSettingsNotApplied, health.SiteSettingsNotApplied, health.ApplicationFailing, health.WorkloadFailing,
+}
+
+// settleTime is how long a warning must last before it is announced. disturbed is set while hosts fail, return or restart.
+func settleTime(code health.Code, disturbed bool) time.Duration {
+	switch code {
+	case health.PeerUnreachable, health.NodeNotReady, health.PeerNotServing:
+		return 38 * time.Second // A daemon restarts in less.
+	case health.NodeUnreachable, health.FencingDegraded, health.CephUnhealthy:
+		return 48 * time.Second // These can precede NodeNotReady, which comes after 40 s.
+	case health.PeerStarting, health.StatusIncomplete, health.CephHealthUnknown, health.NodeListFailed:
+		return 5 * time.Minute
+	case health.SitePoweringOff, health.SitePoweringOn:
+		return maxPlannedOutage
+	case health.CephUnavailable, health.LeaderTaskFailing:
+		if disturbed { // Both are usual for a moment, but too grave to be left to the host's message.
+			return 3 * time.Minute
+		}
+	}
+	return 28 * time.Second
+}
+
+// mayFollowFrom reports whether the loss of a host can explain w. recently says whether the two began close together.
+func mayFollowFrom(w health.Warning, host string, recently bool) bool {
+	isConsequence := slices.Contains(consequences, w.Code)
+	if w.Host != "" {
+		return isConsequence && w.Host == host
+	}
+	if isConsequence && recently {
+		return true
+	}
+	isSeparator := func(r rune) bool { return strings.ContainsRune(" ,:;()\"", r) }
+	return (isConsequence || w.Code == health.BackupFailing) && slices.Contains(strings.FieldsFunc(w.Message, isSeparator), host)
+}
+
+// keyOf identifies the problem that a warning describes.
+func keyOf(w health.Warning) string {
+	switch w.Code {
+	case health.PeerUnreachable, health.NodeNotReady:
+		return hostKey(w.Host)
+	case health.LeaderTaskFailing, health.SnapshotsFailing: // They move with the leadership.
+		w.Host = ""
+	case health.VolumeFull: // It is the later stage of the same problem.
+		w.Code = health.VolumeFillingUp
+	}
+	return string(w.Code) + "/" + w.Host + "/" + health.Truncate(w.Subject, maxNameBytes)
+}
+
+func hostKey(host string) string { return "host/" + host }
+
+// blindSpots is what the checks could not see. The absence of a warning there is no end of its problem.
+type blindSpots struct {
+	everything, ceph bool
+	hosts            map[string]bool
+}
+
+func (b *blindSpots) add(w health.Warning) {
+	switch w.Code {
+	case health.CephHealthUnknown, health.CephUnavailable:
+		b.ceph = b.ceph || w.Code == health.CephHealthUnknown || w.Subject == ""
+	case health.NodeListFailed:
+		b.everything = true
+	case health.StatusIncomplete, health.PeerStarting, health.PeerNotServing, health.NodeUnreachable:
+		if w.Host == "" {
+			b.everything = true
+		} else {
+			b.hosts[w.Host] = true
+		}
+	}
+}
+
+func (b *blindSpots) hide(w health.Warning) bool {
+	switch {
+	case b.everything, b.hosts[w.Host]:
+		return true
+	case w.Code == health.VolumeFull, w.Code == health.VolumeFillingUp: // The warning does not name the node that measures it.
+		return len(b.hosts) > 0
+	}
+	return b.ceph && w.Code != health.CephHealthUnknown && strings.HasPrefix(string(w.Code), "ceph-")
+}

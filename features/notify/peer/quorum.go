@@ -1,0 +1,157 @@
+package peer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/features/notify"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+)
+
+const (
+	quorumFileName     = "notify-quorum.json"
+	quorumFileFormat   = 1
+	quorumPollInterval = 2 * time.Second
+	// stableLeaderTime keeps a leader that is lost again at once from ending the report.
+	stableLeaderTime = 15 * time.Second
+)
+
+// quorumFile lets a peer end its report after a restart, and after `controld recover`.
+type quorumFile struct {
+	Format int `json:"format"`
+	notify.QuorumReport
+}
+
+func (n *notifier) saveQuorumFile(_ context.Context, encoded json.RawMessage) error {
+	return atomicfile.Write(filepath.Join(n.Config.StateDir, quorumFileName), bytes.NewReader(encoded), 0o600)
+}
+
+func (n *notifier) readQuorumFile() (quorumFile, error) {
+	empty := quorumFile{Format: quorumFileFormat}
+	content, err := inputlimit.File.ReadFile(filepath.Join(n.Config.StateDir, quorumFileName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return empty, nil
+	}
+	if err != nil {
+		return empty, err
+	}
+	var file quorumFile
+	if err := json.Unmarshal(content, &file); err != nil {
+		return empty, err
+	}
+	if file.Format != quorumFileFormat {
+		return empty, fmt.Errorf("the format %d is unknown", file.Format)
+	}
+	return file, nil
+}
+
+func (n *notifier) servingSinceOr(fallback time.Time) time.Time {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return cmp.Or(n.servingSince, fallback)
+}
+
+func (n *notifier) setServingSince(t time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.servingSince = t
+}
+
+// quorumWatcher follows this peer's knowledge of a leader.
+type quorumWatcher struct {
+	*notifier
+	// lastLeader and lastWithout are when this peer last knew a leader, and none. Both begin at its start.
+	lastLeader, lastWithout time.Time
+	hadLeader               bool
+}
+
+func (n *notifier) watchQuorum(ctx context.Context) error {
+	file, err := n.readQuorumFile()
+	if err != nil {
+		n.Log.Warn("ignoring an earlier report of a lost quorum", "file", quorumFileName, "err", err)
+	}
+	if err := n.quorum.load(file); err != nil {
+		return err
+	}
+	var delivery sync.WaitGroup
+	defer delivery.Wait()
+	delivery.Go(func() { n.quorum.deliver(ctx, n.Log, n.send) })
+	w := quorumWatcher{notifier: n, lastLeader: time.Now(), lastWithout: time.Now()}
+	for failing := false; delay.Sleep(ctx, quorumPollInterval); {
+		channels := n.channels()
+		change := w.observe(ctx, channels)
+		err := n.quorum.update(ctx, func(f *quorumFile) {
+			change(&f.QuorumReport)
+			f.Outbox.KeepChannels(channels)
+		})
+		if err != nil && !failing {
+			n.Log.Warn("cannot save the report of a lost quorum; a restart may lose or repeat it", "err", err)
+		}
+		failing = err != nil
+	}
+	return nil
+}
+
+// observe returns the change of the report, so that the report is not locked while other peers are asked.
+func (w *quorumWatcher) observe(ctx context.Context, channels []notify.Channel) func(*notify.QuorumReport) {
+	now, unchanged := time.Now(), func(*notify.QuorumReport) {}
+	var lost *notify.Message
+	w.quorum.read(func(f *quorumFile) { lost = f.Lost })
+	if leader, _ := w.Raft.Leader(); leader == 0 {
+		if w.lastWithout = now; now.Sub(w.lastLeader) < notify.QuorumSettleTime {
+			return unchanged
+		}
+		if w.setServingSince(time.Time{}); lost != nil || len(channels) == 0 {
+			return unchanged
+		}
+		loss := w.describeLoss(ctx, now, channels)
+		return func(r *notify.QuorumReport) { r.ObserveLoss(loss) }
+	}
+	if w.lastLeader, w.hadLeader = now, true; w.Readiness.Ready() {
+		w.setServingSince(w.servingSinceOr(now))
+	}
+	if lost == nil || now.Sub(w.lastWithout) < stableLeaderTime {
+		return unchanged
+	}
+	wasCutOff := false
+	for _, answer := range w.askPeers(ctx) {
+		// The margin covers a peer that has lost its leader a little later than this one.
+		wasCutOff = wasCutOff || answer.ServingFor > max(now.Sub(lost.Time), 0) && now.Sub(lost.Time) > stableLeaderTime+2*quorumPollInterval
+	}
+	return func(r *notify.QuorumReport) { r.ObserveLeader(now, w.Identity.Name, wasCutOff, channels) }
+}
+
+func (w *quorumWatcher) describeLoss(ctx context.Context, now time.Time, channels []notify.Channel) notify.QuorumObservation {
+	loss := notify.QuorumObservation{
+		Now: now, Since: w.lastLeader, Site: w.site(), Self: w.Identity.Name, Silences: w.silencesOrNone(), Channels: channels,
+	}
+	status := w.Raft.Status(ctx)
+	voters, isVoter, isFirst := 0, false, true
+	for _, p := range status.Peers {
+		if !p.Member.Voter {
+			continue
+		}
+		switch voters++; {
+		case p.Member.ID == w.Raft.ID():
+			isVoter = true
+		case !p.Reachable:
+			loss.Missing = append(loss.Missing, cmp.Or(p.Member.Name, p.Member.PeerAddr))
+		case p.Member.ID < w.Raft.ID():
+			isFirst = false
+		}
+	}
+	loss.IsFirst = isVoter && isFirst && !status.Removed && status.Leader == 0
+	work := w.readWork(ctx, func(name string) string { return name })
+	loss.Expected = !w.hadLeader || work.AnyHost || work.Running && voters <= 2
+	return loss
+}
