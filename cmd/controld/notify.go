@@ -149,7 +149,8 @@ A silence of node-not-ready covers the whole host, also if it is a peer.`,
 			if err != nil {
 				return err
 			}
-			return cli.Print(c, silence, cli.Text("%s is silenced until %s\n", silence.Code, silence.Until.Format(notifyTimeLayout)))
+			_, err = fmt.Fprintf(c.OutOrStdout(), "%s is silenced until %s\n", silence.Code, silence.Until.Format(notifyTimeLayout))
+			return err
 		},
 	}, &request.Selector)
 	c.Flags().DurationVar(&request.For, "for", time.Hour, "how long the silence lasts, up to 2160h")
@@ -168,7 +169,8 @@ func notifyUnsilenceCommand() *cobra.Command {
 			if err := hostapi.Do(c.Context(), admin, notify.UnsilenceRoute, selector); err != nil {
 				return err
 			}
-			return cli.Print(c, selector, cli.Text("the silence of %s has ended\n", selector.Code))
+			_, err := fmt.Fprintf(c.OutOrStdout(), "the silence of %s has ended\n", selector.Code)
+			return err
 		},
 	}, &selector)
 }

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -42,17 +41,9 @@ func settleTime(code health.Code, disturbed bool) time.Duration {
 	return 28 * time.Second
 }
 
-// mayFollowFrom reports whether the loss of a host can explain w. recently says whether the two began close together.
-func mayFollowFrom(w health.Warning, host string, recently bool) bool {
-	isConsequence := slices.Contains(consequences, w.Code)
-	if w.Host != "" {
-		return isConsequence && w.Host == host
-	}
-	if isConsequence && recently {
-		return true
-	}
-	isSeparator := func(r rune) bool { return strings.ContainsRune(" ,:;()\"", r) }
-	return (isConsequence || w.Code == health.BackupFailing) && slices.Contains(strings.FieldsFunc(w.Message, isSeparator), host)
+// words splits a message so that the names of hosts stay whole.
+func words(message string) []string {
+	return strings.FieldsFunc(message, func(r rune) bool { return strings.ContainsRune(" ,:;()\"", r) })
 }
 
 // keyOf identifies the problem that a warning describes.

@@ -28,13 +28,16 @@ const (
 	// maxPlannedOutage and maxPlannedDelay limit how long planned work excuses a host, and any other warning.
 	maxPlannedOutage = 30 * time.Minute
 	maxPlannedDelay  = 15 * time.Minute
+	// maxRelapses is how often a host may be briefly absent again, before it is announced at once. It may be crashing.
+	maxRelapses = 4
 	// summaryTime is the time of day of the summary, in UTC.
 	summaryTime = 6 * time.Hour
 
 	// These keep the stored state small. Further warnings are tracked as one for each code.
-	maxAnnouncedBytes = 192 << 10
-	maxRemembered     = 500
-	overflowSubject   = "further warnings"
+	maxAnnouncedBytes   = 192 << 10
+	maxAnnouncedPerCode = 100
+	maxRemembered       = 500
+	overflowSubject     = "further warnings"
 )
 
 // Observation is the leader's view of the site at one moment.
@@ -93,6 +96,9 @@ type outage struct {
 	began, lastSeen time.Time
 	// lastPlanned is when planned work last excused the absence.
 	lastPlanned time.Time
+	// isBack is set while the host is present, and relapses counts its further unplanned absences.
+	isBack   bool
+	relapses int
 }
 
 // NewDecider returns a Decider for one leadership term, which updates state.
@@ -112,7 +118,7 @@ func NewDecider(state *State, now time.Time) *Decider {
 	}
 	for key, a := range state.Announced {
 		d.inherited[key] = true
-		if isHostDown(a.Code) {
+		if isHostDown(a.Code) && a.Host != "" {
 			d.outages[a.Host] = &outage{began: a.At, lastSeen: now}
 		}
 	}
@@ -194,7 +200,7 @@ func (d *Decider) track(o Observation, current map[string]health.Warning) {
 		if o.Now.Sub(outage.lastSeen) >= recoveryTime {
 			delete(d.outages, host)
 		} else if outage.lastSeen.Before(o.Now) {
-			outage.lastPlanned = time.Time{} // The host is back, so its next absence needs its own excuse.
+			outage.isBack, outage.lastPlanned = true, time.Time{} // Its next absence needs its own excuse.
 		}
 	}
 	maps.DeleteFunc(d.state.Explained, func(_, host string) bool { return d.outages[host] == nil })
@@ -202,39 +208,47 @@ func (d *Decider) track(o Observation, current map[string]health.Warning) {
 }
 
 func (d *Decider) trackOutage(host string, now time.Time, planned bool) {
-	if known := d.outages[host]; known == nil || now.Sub(known.lastSeen) > time.Minute {
+	if d.outages[host] == nil {
 		d.outages[host] = &outage{began: now}
 	}
-	if d.outages[host].lastSeen = now; planned {
-		d.outages[host].lastPlanned = now
+	o := d.outages[host]
+	if planned {
+		o.lastPlanned = now
+	} else if o.isBack {
+		o.relapses++
 	}
+	o.lastSeen, o.isBack = now, false
 }
 
 // begin records and returns the warnings to announce.
 func (d *Decider) begin(o Observation, current map[string]health.Warning) (began []health.Warning) {
-	size := 0
+	size, counts := 0, map[health.Code]int{}
 	for _, a := range d.state.Announced {
 		size += warningSize(a.Warning)
+		counts[a.Code]++
 	}
-	hosts := slices.Sorted(maps.Keys(d.outages))
+	recentHost := d.recentOutage(o.Now)
 	for _, key := range slices.Sorted(maps.Keys(current)) {
 		w := current[key]
 		earlier, announced := d.state.Announced[key]
 		if announced && w.Severity.Rank() >= earlier.Severity.Rank() {
 			continue
 		}
-		if !announced && d.explain(key, w, hosts, o.Now) || !d.isDue(key, w, o) {
+		if !announced && d.explain(key, w, recentHost) || !d.isDue(key, w, o) {
 			continue
 		}
 		stored := shorten(w)
 		stored.Message, stored.NextStep = health.Truncate(w.Message, maxNameBytes), ""
-		if size >= maxAnnouncedBytes && !announced {
-			key, stored = overflowKey(w.Code), health.Warning{Code: w.Code, Severity: w.Severity, Subject: overflowSubject, Message: "too many to track each"}
-		} else if !announced {
-			size += warningSize(stored)
-		}
-		if overflow, exists := d.state.Announced[overflowKey(w.Code)]; exists && !announced && !overflow.At.Equal(o.Now) {
+		overflow, overflows := d.state.Announced[overflowKey(w.Code)]
+		switch {
+		case announced:
+		case overflows && !overflow.At.Equal(o.Now):
 			continue
+		case size >= maxAnnouncedBytes || counts[w.Code] >= maxAnnouncedPerCode:
+			key, stored = overflowKey(w.Code), health.Warning{Code: w.Code, Severity: w.Severity, Subject: overflowSubject, Message: "too many to track each"}
+		default:
+			size += warningSize(stored)
+			counts[w.Code]++
 		}
 		_, flapping := d.state.Ended[key]
 		d.state.Announced[key] = Announcement{Warning: stored, At: o.Now.UTC(), Flapping: flapping}
@@ -245,23 +259,35 @@ func (d *Decider) begin(o Observation, current map[string]health.Warning) (began
 
 func overflowKey(code health.Code) string { return "overflow/" + string(code) }
 
-// explain reports whether the outage of one of the hosts explains w.
-func (d *Decider) explain(key string, w health.Warning, hosts []string, now time.Time) bool {
-	if _, explained := d.state.Explained[key]; explained {
-		return true
-	}
-	if w.Host != "" { // Only that host can explain it, and there may be thousands.
-		return d.outages[w.Host] != nil && mayFollowFrom(w, w.Host, true)
-	}
-	for _, host := range hosts {
-		if mayFollowFrom(w, host, now.Sub(d.outages[host].began) < consequenceWindow) {
-			if len(d.state.Explained) < maxRemembered {
-				d.state.Explained[key] = host
-			}
-			return true
+// recentOutage returns a host that was lost within consequenceWindow, or "". It prefers one that is still missing.
+func (d *Decider) recentOutage(now time.Time) (found string) {
+	for _, host := range slices.Sorted(maps.Keys(d.outages)) {
+		if o := d.outages[host]; now.Sub(o.began) < consequenceWindow && (found == "" || o.lastSeen.After(d.outages[found].lastSeen)) {
+			found = host
 		}
 	}
-	return false
+	return found
+}
+
+// explain reports whether an outage explains w: that of its own host, of a host that it names, or else a recent one.
+func (d *Decider) explain(key string, w health.Warning, recentHost string) bool {
+	isConsequence := slices.Contains(consequences, w.Code)
+	if w.Host != "" {
+		return isConsequence && d.outages[w.Host] != nil
+	}
+	host := d.state.Explained[key]
+	if host == "" && (isConsequence || w.Code == health.BackupFailing) {
+		named := words(w.Message)
+		if i := slices.IndexFunc(named, func(word string) bool { return d.outages[word] != nil }); i >= 0 {
+			host = named[i]
+		} else if isConsequence {
+			host = recentHost
+		}
+	}
+	if host != "" && len(d.state.Explained) < maxRemembered {
+		d.state.Explained[key] = host
+	}
+	return host != ""
 }
 
 // isDue reports whether w has settled, and neither planned work, a start nor a silence holds it back.
@@ -269,8 +295,9 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 	age := o.Now.Sub(d.firstSeen[key])
 	starting := o.Now.Sub(o.ServingSince) < recoveryTime
 	working := o.Now.Sub(d.lastWork) < recoveryTime
+	settled := age >= settleTime(w.Code, starting || working || len(d.outages) > 0) || isHostDown(w.Code) && d.outages[w.Host].relapses >= maxRelapses
 	switch {
-	case age < settleTime(w.Code, starting || working || len(d.outages) > 0), o.Silences.Cover(w, o.Now):
+	case !settled, o.Silences.Cover(w, o.Now):
 		return false
 	case isHostDown(w.Code):
 		hasNotStarted := starting && w.Since.Sub(o.ServingSince) < coldStartWindow

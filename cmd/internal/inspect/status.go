@@ -127,6 +127,7 @@ func PrintStatus(out io.Writer, st peer.Status) error {
 		PrintAdvice(out, "note: ", st.Health, health.ReaddressPlanned)
 	}
 	PrintAdvice(out, "note: ", st.Health, health.PodsNotRunning)
+	PrintAdvice(out, "note: ", st.Health, health.NotificationsOff)
 	printHostLossWarnings(out, st.HostLoss)
 	PrintAdvice(out, "", st.Health, health.RecoveryKeyMissing)
 	t := cli.NewTable(out)

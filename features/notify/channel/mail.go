@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"strings"
 
 	"github.com/wneessen/go-mail"
 
@@ -61,9 +60,6 @@ func newMailClient(c peer.MailConfig) (*mail.Client, error) {
 			return nil, err
 		}
 		options = append(options, mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover), mail.WithUsername(c.Username), mail.WithPassword(password))
-	}
-	if strings.Contains(host, ":") { // go-mail joins the host and the port without brackets.
-		host = "[" + host + "]"
 	}
 	return mail.NewClient(host, options...)
 }

@@ -63,7 +63,7 @@ func (b *mailbox[T]) deliver(ctx context.Context, log *slog.Logger, send func(co
 	var channels sync.WaitGroup
 	for _, channel := range []notify.Channel{notify.Mail, notify.Webhook, notify.Syslog} {
 		channels.Go(func() {
-			for wait := time.Duration(0); delay.Sleep(ctx, wait) && ctx.Err() == nil; {
+			for wait := time.Duration(0); delay.Sleep(ctx, wait); {
 				wait = b.deliverNext(ctx, log, channel, send)
 			}
 		})

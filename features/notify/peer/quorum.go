@@ -125,8 +125,7 @@ func (w *quorumWatcher) observe(ctx context.Context, channels []notify.Channel) 
 	}
 	wasCutOff := false
 	for _, answer := range w.askPeers(ctx) {
-		// The margin covers a peer that has lost its leader a little later than this one.
-		wasCutOff = wasCutOff || answer.ServingFor > max(now.Sub(lost.Time), 0) && now.Sub(lost.Time) > stableLeaderTime+2*quorumPollInterval
+		wasCutOff = wasCutOff || answer.ServingFor > now.Sub(lost.Time).Abs()
 	}
 	return func(r *notify.QuorumReport) { r.ObserveLeader(now, w.Identity.Name, wasCutOff, channels) }
 }
