@@ -73,7 +73,7 @@ func (n *notifier) askPeers(ctx context.Context) map[string]ownWarnings {
 			continue
 		}
 		asking.Go(func() {
-			answer, err := hostapi.Call(ctx, hostapi.Endpoint{Client: n.Hosts.PeersWithTimeout(peerTimeout), URL: m.APIURLs[0]}, ownWarningsRoute, hostapi.None{})
+			answer, err := hostapi.Call(ctx, hostapi.Endpoint{Client: n.Hosts.Peers, URL: m.APIURLs[0]}, ownWarningsRoute, hostapi.None{})
 			if err != nil { // A peer of 0.2.0 lacks the route, and has nothing to add.
 				answer = ownWarnings{Complete: errors.Is(err, hostapi.ErrUnsupported)}
 			}
