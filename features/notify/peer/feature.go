@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/health"
@@ -23,12 +24,12 @@ type notifier struct {
 	*feature.Peer
 	check  Check
 	quorum *mailbox[quorumFile]
+	// checked is set once all checks have run for the leader.
+	checked atomic.Bool
 
 	mu sync.Mutex
 	// servingSince is when this peer began to serve after its start or a loss of the quorum. It is zero until then.
 	servingSince time.Time
-	// checked is set once all checks have run in this process.
-	checked bool
 }
 
 // Feature sends the notifications, and serves `controld notify`.

@@ -39,26 +39,27 @@ type ownWarnings struct {
 	ServingFor time.Duration `json:"servingFor"`
 }
 
-// ownWarnings runs the checks only to confirm a problem, or if they have never run.
+// ownWarnings runs the checks only to confirm a problem, or if they have never run. It does not wait for slow ones.
 func (n *notifier) ownWarnings(ctx context.Context) (ownWarnings, error) {
-	ownProblems := func(all []health.Warning) []health.Warning {
-		return slices.DeleteFunc(health.Problems(all), func(w health.Warning) bool { return w.Host != n.Identity.Name })
-	}
-	n.mu.Lock()
-	own := ownWarnings{Warnings: ownProblems(n.Health.Active()), Complete: n.checked}
-	if !n.servingSince.IsZero() {
-		own.ServingFor = time.Since(n.servingSince)
-	}
-	n.mu.Unlock()
-	if own.Complete && len(own.Warnings) == 0 {
+	if own := n.lastOwnWarnings(); own.Complete && len(own.Warnings) == 0 {
 		return own, nil
 	}
-	all, complete := n.check(ctx, true)
-	own.Warnings, own.Complete = ownProblems(all), complete
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.checked = n.checked || complete
-	return own, nil
+	waiting, stopWaiting := context.WithTimeout(ctx, peerTimeout/2)
+	go func() {
+		defer stopWaiting()
+		if _, complete := n.check(ctx, true); complete {
+			n.checked.Store(true)
+		}
+	}()
+	<-waiting.Done()
+	return n.lastOwnWarnings(), nil
+}
+
+func (n *notifier) lastOwnWarnings() ownWarnings {
+	now := time.Now()
+	own := ownWarnings{Complete: n.checked.Load(), ServingFor: now.Sub(n.servingSinceOr(now))}
+	own.Warnings = slices.DeleteFunc(health.Problems(n.Health.Active()), func(w health.Warning) bool { return w.Host != n.Identity.Name })
+	return own
 }
 
 // askPeers returns the answers of the other peers by name. That of a silent peer is not Complete.

@@ -56,8 +56,6 @@ func TestNotifications(t *testing.T) {
 		s.Host(1).ExpectFailure(t, "controld notify test", "mail: failed", "Next step: Check the address", "syslog: sent")
 		s.Host(1).Run(t, "sleep "+fmt.Sprint(int(max(mailOutage-time.Since(stopped), 0).Seconds())+1))
 		s.start(t, "mail")
-		// The test message is not retried.
-		s.receiver.Run(t, "cd "+serverDir+"; grep -v 'Test message' syslog >kept || true; cat kept >syslog; grep -rl 'Test message' mail/inbox/new | xargs -r rm")
 		s.awaitSameMail(t)
 	})
 	if _, err := s.receiver.Try("systemctl is-active receiver-mail"); err != nil {
@@ -77,9 +75,28 @@ func (s site) step(t *testing.T, name string, run func(*testing.T)) {
 				h.Start(t)
 			}
 		})
-		s.AwaitNoWarnings(t)
+		s.awaitRecovery(t)
 		run(t)
 	})
+}
+
+// awaitRecovery is like AwaitNoWarnings, but accepts the warning about the stopped mail server.
+func (s site) awaitRecovery(t *testing.T) {
+	t.Helper()
+	s.AwaitHealthy(t)
+	for _, h := range s.Peers() {
+		testbed.Await(t, "the end of the warnings on "+h.Name(), func() error {
+			status, err := h.Status()
+			if err != nil {
+				return err
+			}
+			isAboutMail := func(w health.Warning) bool { return w.Code == health.NotificationsFailing }
+			if rest := slices.DeleteFunc(health.Problems(status.Health), isAboutMail); len(rest) > 0 {
+				return fmt.Errorf("got %q", health.Messages(rest))
+			}
+			return nil
+		})
+	}
 }
 
 func (s site) logState(t *testing.T) {
@@ -160,7 +177,7 @@ func (s site) check(t *testing.T, i incident) {
 		}
 	}
 	i.mend()
-	s.AwaitNoWarnings(t)
+	s.awaitRecovery(t)
 	awaitMessages(2)
 	if len(got) != 2 || !strings.Contains(got[1].title, "ENDED") || !strings.Contains(got[1].text, string(i.code)) {
 		t.Errorf("got %q, want the beginning and the end of %s", got, i.code)
@@ -169,11 +186,16 @@ func (s site) check(t *testing.T, i incident) {
 
 func (s site) testFailedBackup(t *testing.T) {
 	operator := s.Host(1)
-	const repair = "chmod 700 /var/backups/notify; controld backup create"
+	const unlock = "chmod 700 /var/backups/notify"
+	t.Cleanup(func() {
+		if t.Failed() { // The warning would fail the other steps.
+			t.Log(operator.Try(unlock + "; controld backup create"))
+		}
+	})
 	s.check(t, incident{
 		witness: operator, code: health.BackupFailing, where: "Where: site ",
 		cause: func() { operator.ExpectFailure(t, "chmod 0 /var/backups/notify; controld backup create") },
-		mend:  func() { operator.Await(t, repair) },
+		mend:  func() { operator.Await(t, unlock+"; controld backup create") },
 	})
 }
 
@@ -231,7 +253,7 @@ func (s site) testUpgrade(t *testing.T) {
 	testbed.Must(t, err)
 	s.Local(t, `test/fleet/upgrade-bundle "$TRIPOD_FILES/upgrade.tar"`)
 	s.Host(1).Run(t, "controld supply add /srv/files/upgrade.tar; controld upgrade", "+next")
-	s.AwaitNoWarnings(t)
+	s.awaitRecovery(t)
 	s.Host(1).Await(t, "controld notify", "syslog: 0 messages waiting")
 	after, err := s.syslogMessages()
 	testbed.Must(t, err)

@@ -57,9 +57,10 @@ func (s site) start(t *testing.T, server string) { s.receiver.Run(t, fmt.Sprintf
 // message is a notification as a server has stored it.
 type message struct{ title, text string }
 
-// isCounted leaves out the messages that depend on the time of day, or on how long the mail server was down.
+// isCounted leaves out test messages, and those that depend on the time of day, or on how long the mail server was down.
 func (m message) isCounted() bool {
-	return !strings.Contains(m.title, "Daily summary") && !strings.Contains(m.title, health.Warning{Code: health.NotificationsFailing}.Title())
+	ignored := []string{"Test message", "Daily summary", health.Warning{Code: health.NotificationsFailing}.Title()}
+	return !slices.ContainsFunc(ignored, func(text string) bool { return strings.Contains(m.title, text) })
 }
 
 func (s site) syslogMessages() (messages []message, _ error) {
