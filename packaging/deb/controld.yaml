@@ -90,19 +90,6 @@
 # See /usr/share/doc/controld/docs/security/login.md.
 #ldap: {}
 
-# Where the site sends its warnings. `controld notify test` tries these settings.
-# See /usr/share/doc/controld/docs/operate/notifications.md.
-# Mail, for example:
-# {server: mail.example.com, from: tripod@example.com, to: [ops@example.com],
-#  username: tripod, passwordFile: /etc/controld/mail-password}
-#notifyMail: {}
-
-# A webhook, for example: {urlFile: /etc/controld/webhook-url}
-#notifyWebhook: {}
-
-# A syslog server, for example: {server: "tls://logs.example.com"}
-#notifySyslog: {}
-
 # AuthorizationConfiguration file that replaces the default authorizer chain. It must
 # include Node and RBAC. When it changes, the peers restart one at a time.
 #authorizationConfig: ""
@@ -143,6 +130,19 @@
 # KubeSchedulerConfiguration file (kubescheduler.config.k8s.io/v1) with profiles and
 # plugin weights and arguments, as for kube-scheduler. If empty, the defaults apply.
 #schedulerConfig: ""
+
+# Where the site sends its warnings. `controld notify test` tries these settings.
+# See /usr/share/doc/controld/docs/operate/notifications.md.
+# Mail, for example:
+# {server: mail.example.com, from: tripod@example.com, to: [ops@example.com],
+#  username: tripod, passwordFile: /etc/controld/mail-password}
+#notifyMail: {}
+
+# A webhook, for example: {urlFile: /etc/controld/webhook-url}
+#notifyWebhook: {}
+
+# A syslog server, for example: {server: "tls://logs.example.com"}
+#notifySyslog: {}
 
 # Every peer takes a snapshot of all cluster objects each snapshotInterval (1m to 744h; 0s
 # disables this), and keeps the newest snapshotKeep in snapshotDirectory. Snapshots of
