@@ -131,6 +131,19 @@
 # plugin weights and arguments, as for kube-scheduler. If empty, the defaults apply.
 #schedulerConfig: ""
 
+# Where the site sends its warnings. `controld notify test` tries these settings.
+# See /usr/share/doc/controld/docs/operate/notifications.md.
+# Mail, for example:
+# {server: mail.example.com, from: tripod@example.com, to: [ops@example.com],
+#  username: tripod, passwordFile: /etc/controld/mail-password}
+#notifyMail: {}
+
+# A webhook, for example: {urlFile: /etc/controld/webhook-url}
+#notifyWebhook: {}
+
+# A syslog server, for example: {server: "tls://logs.example.com"}
+#notifySyslog: {}
+
 # Every peer takes a snapshot of all cluster objects each snapshotInterval (1m to 744h; 0s
 # disables this), and keeps the newest snapshotKeep in snapshotDirectory. Snapshots of
 # other clusters are never deleted. See /usr/share/doc/controld/docs/recover/backup.md.

@@ -27,6 +27,7 @@ import (
 	diskspeer "github.com/tripod-cluster/tripod/features/disks/peer"
 	loginpeer "github.com/tripod-cluster/tripod/features/login/peer"
 	"github.com/tripod-cluster/tripod/features/networks/addresspool"
+	notifypeer "github.com/tripod-cluster/tripod/features/notify/peer"
 	podlogspeer "github.com/tripod-cluster/tripod/features/podlogs/peer"
 	"github.com/tripod-cluster/tripod/features/power/peer/autoscaler"
 	"github.com/tripod-cluster/tripod/features/power/peer/nodepower"
@@ -153,6 +154,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		loginpeer.Feature(local, ledger, p.recordAuditEvent),
 		auditpeer.Feature(local),
 		podlogspeer.Feature(local),
+		notifypeer.Feature(local, p.status.Check),
 		p.heartbeats.Feature(),
 		feeds.Nodes(local, all),
 		feeds.Policies(local),
