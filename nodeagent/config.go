@@ -139,6 +139,7 @@ func (c Config) withDefaults() (Config, error) {
 	def(&c.CgroupDriver, "auto")
 	def(&c.SandboxImage, "tripod.local/pause:1")
 	def(&c.ClusterDomain, "cluster.local")
+	c.Eviction.EndedLogs = c.EndedLogs
 	if c.DaemonPort == 0 {
 		c.DaemonPort = 10250
 	}

@@ -4,6 +4,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
@@ -12,6 +13,7 @@ const DefaultPodLogsDir = "/var/log/pods"
 
 // EndedLogs keeps the logs of containers that the agent removes. The agent deletes the files that it leaves.
 type EndedLogs interface {
+	node.EndedLogs
 	// Observe receives a pod's containers whenever its worker has read them. It must not block.
 	Observe(cri.Ref, []pods.Container)
 	// KeepContainer is called before the runtime forgets a container, and again if that fails.
@@ -20,8 +22,6 @@ type EndedLogs interface {
 	KeepPod(types.UID)
 	// Pods returns the pods that have not had KeepPod, so that the agent finds those that went away while it was down.
 	Pods() []cri.Ref
-	// Release deletes some logs if they are on the file system of dir. It returns their bytes, or 0 if there are none.
-	Release(dir string) int64
 }
 
 // noEndedLogs keeps nothing.
@@ -31,4 +31,5 @@ func (noEndedLogs) Observe(cri.Ref, []pods.Container)       {}
 func (noEndedLogs) KeepContainer(types.UID, pods.Container) {}
 func (noEndedLogs) KeepPod(types.UID)                       {}
 func (noEndedLogs) Pods() []cri.Ref                         { return nil }
-func (noEndedLogs) Release(string) int64                    { return 0 }
+func (noEndedLogs) BytesOn(string) uint64                   { return 0 }
+func (noEndedLogs) Release(string) uint64                   { return 0 }

@@ -30,8 +30,6 @@ type Collector struct {
 	VolumeSpace func(dir string) uint64
 	// TrashSpace, if set, returns the part of VolumeSpace that deleted volumes occupy.
 	TrashSpace func(dir string) uint64
-	// ReleaseOther, if set, frees some space that is worth less than an image. It returns 0 if there is none.
-	ReleaseOther func(dir string) (bytes int64)
 
 	mu    sync.Mutex
 	there map[string]bool // IDs, at the last call; nil: there was none
@@ -94,13 +92,6 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 	removed := 0
 	var errs []error
 	for _, im := range garbage(list, containers, keep) {
-		for !all && c.ReleaseOther != nil && used*100 >= capacity*below {
-			freed := uint64(c.ReleaseOther(mount))
-			if freed == 0 {
-				break
-			}
-			used -= min(used, freed)
-		}
 		if !all && used*100 < capacity*below {
 			break
 		}

@@ -31,24 +31,3 @@ func TestCollect_RemovesImagesBeforeTheTrashGivesWay(t *testing.T) {
 		}
 	}
 }
-
-func TestCollect_ReleasesOtherSpaceBeforeImages(t *testing.T) {
-	for other, want := range map[int64]int{2: 0, 20: 1} {
-		svc := &store{have: map[string]bool{"unused": true}}
-		c := Collector{Images: svc, usage: func(string) (uint64, uint64, error) { return 100, 90, nil }}
-		left := other
-		c.ReleaseOther = func(string) int64 {
-			freed := min(left, 1)
-			left -= freed
-			return freed
-		}
-		for range 2 {
-			if _, err := c.Collect(t.Context(), nil, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if got := len(svc.have); got != want || left != max(0, other-11) {
-			t.Errorf("with %d other bytes: got %d images and %d bytes left, want %d images", other, got, left, want)
-		}
-	}
-}

@@ -121,10 +121,13 @@ func (m *Manager) readDiskSpace(fs, dir string) []Reading {
 	block := uint64(st.Bsize)
 	left, all := st.Bavail*block, st.Blocks*block
 	all -= min(m.bytesReservedForVolumes(dir), all-min(left, all))
+	freed, endedLogs := m.limitEndedLogs(fs+bytesAvailableSuffix, dir, left, all)
+	left += freed
 	if trash := m.cfg.Eviction.BytesInTrash(dir); trash > 0 {
 		m.reclaimTrash(fs+bytesAvailableSuffix, dir, left, all)
 		left, all = left+trash, max(all, left+trash)
 	}
+	left, all = left+endedLogs, max(all, left+endedLogs)
 	out := []Reading{{Signal: fs + bytesAvailableSuffix, Resource: v1.ResourceEphemeralStorage, Dir: dir, Left: left, All: all}}
 	if st.Files > 0 { // some file systems do not count inodes
 		out = append(out, Reading{Signal: fs + inodesFreeSuffix, Resource: Inodes, Dir: dir, Left: st.Ffree, All: st.Files})

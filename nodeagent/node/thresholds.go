@@ -52,6 +52,8 @@ type Eviction struct {
 	VolumeSpace func(dir string) uint64
 	// Trash, if set, is the part of VolumeSpace that counts as available.
 	Trash Trash
+	// EndedLogs, if set, also counts as available.
+	EndedLogs EndedLogs
 }
 
 // Trash is the disk space of deleted volumes.

@@ -198,8 +198,9 @@ func TestArchive_GivesUpLogs(t *testing.T) {
 		"when they are too large":  func(a *Archive) { a.cfg.MaxBytes = blockBytes; a.sweep() },
 		"when they are turned off": func(a *Archive) { a.cfg.MaxAge = 0; a.sweep() },
 		"for space on their file system": func(a *Archive) {
-			if other, own, again := a.Release("/proc"), a.Release(a.dir), a.Release(a.dir); other != 0 || own == 0 || again != 0 {
-				t.Errorf("got %d, %d and %d bytes, want only the second call to free any", other, own, again)
+			kept := a.BytesOn(a.dir)
+			if other, own, again := a.Release("/proc"), a.Release(a.dir), a.Release(a.dir); other != 0 || own == 0 || own != kept || again != 0 {
+				t.Errorf("got %d, %d and %d bytes, want only the second call to free any, and all %d", other, own, again, kept)
 			}
 		},
 	} {

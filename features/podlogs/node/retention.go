@@ -92,24 +92,41 @@ func (a *Archive) sync(r *run) error {
 	return writeRecord(filepath.Join(r.dir, exitFile), r.record)
 }
 
+func sameDevice(a, b string) bool {
+	var x, y syscall.Stat_t
+	return syscall.Stat(a, &x) == nil && syscall.Stat(b, &y) == nil && x.Dev == y.Dev
+}
+
+func totalBytes(runs []*run) (total int64) {
+	for _, r := range runs {
+		total += r.bytes
+	}
+	return total
+}
+
+// BytesOn returns the space that the archived logs occupy on the file system of dir.
+func (a *Archive) BytesOn(dir string) uint64 {
+	if !sameDevice(a.dir, dir) {
+		return 0
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return uint64(totalBytes(a.runs))
+}
+
 // Release removes some logs if they are on the file system of dir, and returns their bytes. Zero means that there are none.
-func (a *Archive) Release(dir string) int64 {
-	var own, other syscall.Stat_t
-	if syscall.Stat(a.dir, &own) != nil || syscall.Stat(dir, &other) != nil || own.Dev != other.Dev {
+func (a *Archive) Release(dir string) uint64 {
+	if a.BytesOn(dir) == 0 {
 		return 0
 	}
 	freed := a.remove(func(runs []*run) []*run {
-		var total int64
-		for _, r := range runs {
-			total += r.bytes
-		}
-		victims := selectVictims(runs, total-releaseBytes, len(runs))
+		victims := selectVictims(runs, totalBytes(runs)-releaseBytes, len(runs))
 		return victims[:min(len(victims), releaseRuns)]
 	})
 	if freed > 0 {
 		a.cfg.Log.Info("removed logs of ended containers, because the disk is filling up", "bytes", freed)
 	}
-	return freed
+	return uint64(freed)
 }
 
 // selectVictims returns the runs that must go for the others to be within the limits. It always takes the oldest run of

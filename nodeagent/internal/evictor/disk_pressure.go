@@ -34,7 +34,6 @@ func (m *Manager) reclaimDisk(ctx context.Context, shortages []node.Shortage) bo
 	}
 	m.cfg.Pods.WakeAll()
 	m.waitForDiskToSettle(ctx)
-	m.releaseEndedLogs(ctx) // They now include those of the terminated pods.
 	shortages, _ = m.thresholdsMet(v1.NodeDiskPressure)
 	if slices.ContainsFunc(shortages, func(s node.Shortage) bool {
 		return slices.ContainsFunc(m.cfg.Node.ImageDirs(), func(d string) bool { return sameFileSystem(d, s.Dir) })

@@ -79,7 +79,7 @@ type Config struct {
 	SoftEvictionGrace  time.Duration               // the maximum grace period of a soft eviction
 	RemoveUnusedImages func(context.Context) bool  // returns false if it cannot run now
 	// ReleaseEndedLogs, if it is set, frees some space on the file system of dir. It returns 0 if it cannot.
-	ReleaseEndedLogs func(dir string) (bytes int64)
+	ReleaseEndedLogs func(dir string) (bytes uint64)
 
 	NodeEvent func(eventType, reason, message string)
 	Evictions *prometheus.CounterVec // labelled by eviction signal

@@ -45,9 +45,6 @@ func (m *Manager) watchPressure(ctx context.Context, condition v1.NodeConditionT
 // Relieve checks the thresholds of one pressure condition. If necessary it evicts one pod and waits for its cleanup.
 // headroom is how much of the resource can still be used before the next check is needed.
 func (m *Manager) Relieve(ctx context.Context, condition v1.NodeConditionType) (headroom uint64, evicted bool) {
-	if condition == v1.NodeDiskPressure {
-		m.releaseEndedLogs(ctx)
-	}
 	shortages, headroom := m.thresholdsMet(condition)
 	if condition == v1.NodeDiskPressure && m.reclaimDisk(ctx, shortages) {
 		shortages, headroom = m.thresholdsMet(condition)
@@ -57,8 +54,8 @@ func (m *Manager) Relieve(ctx context.Context, condition v1.NodeConditionType) (
 		if !ok {
 			continue
 		}
-		if condition == v1.NodeDiskPressure { // More containers may have ended.
-			m.releaseEndedLogs(ctx)
+		if condition == v1.NodeDiskPressure {
+			m.releaseEndedLogs(ctx, s.Dir)
 		}
 		// Check again, because measuring may have taken a long time.
 		if current, _ := m.thresholdsMet(condition); !slices.ContainsFunc(current, func(n node.Shortage) bool { return n.Signal == s.Signal && n.Soft == s.Soft }) {
