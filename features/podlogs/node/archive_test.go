@@ -3,14 +3,18 @@ package node
 import (
 	"context"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -259,5 +263,30 @@ func TestProperty_NamespaceWithinItsShareLosesNothing(t *testing.T) {
 				t.Fatalf("%s lost a run within its share", namespace)
 			}
 		}
+	})
+}
+
+// flakyPeer is a Target that identifies web while it is up.
+type flakyPeer struct{ isUp atomic.Bool }
+
+func (p *flakyPeer) Send(hostapi.Spec, *http.Request) (*http.Response, error) {
+	if !p.isUp.Load() {
+		return nil, hostapi.ErrUnreachable
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(`{"u1": {"namespaceUID": "ns1"}}`))}, nil
+}
+
+func TestArchive_NewPodAfterAnOutageDoesNotWaitForTheRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, peer := openTestArchive(t), &flakyPeer{}
+		a.Observe(cri.Ref{Namespace: "shop", Name: "earlier", UID: "u0"}, nil)
+		writeLog(t, a, "0.log", entry(0, "stdout F first"))
+		go a.identifyPods(t.Context(), peer)
+		time.Sleep(5 * time.Minute)
+		peer.isUp.Store(true)
+		a.Observe(web, nil)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		wantAll(t, a, "first")
 	})
 }

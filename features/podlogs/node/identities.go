@@ -16,6 +16,7 @@ import (
 const (
 	// identifyPause lets the pods that arrive together share a request. A container takes longer to start.
 	identifyPause = 50 * time.Millisecond
+	failurePause  = 500 * time.Millisecond
 	maxRetryDelay = 30 * time.Second
 )
 
@@ -32,14 +33,14 @@ func (a *Archive) identifyPods(ctx context.Context, peer hostapi.Target) {
 		if hasFailed || unidentified > 0 {
 			retry, retryDelay = time.After(wait.Jitter(retryDelay, 0.2)), min(2*retryDelay, maxRetryDelay)
 		}
-		podAdded := a.podAdded
-		if hasFailed { // The peers may be overloaded.
-			podAdded = nil
+		// The peers may be overloaded. But a new pod shows that one is back, and may be gone before the next retry.
+		if hasFailed && !delay.Sleep(ctx, failurePause) {
+			return
 		}
 		select {
 		case <-ctx.Done():
 		case <-retry:
-		case <-podAdded:
+		case <-a.podAdded:
 			retryDelay = time.Second
 		}
 	}
