@@ -57,6 +57,8 @@ type pod struct {
 	moving sync.Mutex
 
 	identity *podlogs.Identity
+	// isIdentityUnsaved is set after a failed write, which the next sweep repeats.
+	isIdentityUnsaved bool
 	// answered is set once a peer has been asked about the pod, even if it could not identify it.
 	answered bool
 	living   bool

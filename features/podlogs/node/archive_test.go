@@ -290,3 +290,21 @@ func TestArchive_NewPodAfterAnOutageDoesNotWaitForTheRetry(t *testing.T) {
 		wantAll(t, a, "first")
 	})
 }
+
+func TestArchive_RepeatsFailedWritesOfRecords(t *testing.T) {
+	a := openTestArchive(t)
+	podDir := cri.LogDir(a.dir, web)
+	obstacles := []string{filepath.Join(podDir, identityFile), filepath.Join(podDir, "app.0.abc", exitFile)}
+	for _, path := range obstacles {
+		must(t, os.MkdirAll(filepath.Join(path, "obstacle"), 0o700))
+	}
+	startCrashedPod(t, a)
+	a.KeepContainer(web.UID, crash)
+	removePod(t, a)
+	a.sweep()
+	for _, path := range obstacles {
+		must(t, os.RemoveAll(path))
+	}
+	a.sweep()
+	wantAll(t, Open(a.cfg), crashLog)
+}

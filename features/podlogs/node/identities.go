@@ -58,7 +58,9 @@ func (a *Archive) identify(ctx context.Context, peer hostapi.Target) (unidentifi
 	a.mu.Unlock()
 	defer func() {
 		for _, p := range identified {
-			a.saveIdentity(p)
+			if err := a.saveIdentity(p); err != nil {
+				a.cfg.Log.Warn("cannot save the namespace of a pod; retrying", "pod", p.ref.Namespace+"/"+p.ref.Name, "err", err)
+			}
 		}
 	}()
 	for batch := range slices.Chunk(pending, podlogs.MaxPodsPerRequest) {
@@ -84,16 +86,18 @@ func (a *Archive) identify(ctx context.Context, peer hostapi.Target) (unidentifi
 	return len(pending) - len(identified), nil
 }
 
-func (a *Archive) saveIdentity(p *pod) {
+func (a *Archive) saveIdentity(p *pod) error {
 	a.maintenance.Lock()
 	defer a.maintenance.Unlock()
 	a.mu.Lock()
 	isKept, record := a.pods[p.ref.UID] == p, identityRecord{Format: format, Identity: *p.identity}
 	a.mu.Unlock()
 	if !isKept {
-		return
+		return nil
 	}
-	if err := writeRecord(filepath.Join(a.podDir(p), identityFile), record); err != nil {
-		a.cfg.Log.Warn("cannot save the namespace of a pod, so a restart can hide its logs from searches", "pod", p.ref.Namespace+"/"+p.ref.Name, "err", err)
-	}
+	err := writeRecord(filepath.Join(a.podDir(p), identityFile), record)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	p.isIdentityUnsaved = err != nil
+	return err
 }

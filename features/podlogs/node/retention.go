@@ -1,8 +1,10 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -67,14 +69,24 @@ func (a *Archive) sweep() {
 		}
 		return append(victims, selectVictims(others, a.cfg.MaxBytes, maxRuns)...)
 	})
+	a.saveRecords()
+}
+
+// saveRecords writes the records that are not durable yet, also those for which a full disk had no room.
+func (a *Archive) saveRecords() {
 	a.mu.Lock()
+	unsaved := slices.DeleteFunc(slices.Collect(maps.Values(a.pods)), func(p *pod) bool { return !p.isIdentityUnsaved })
 	unsynced := slices.DeleteFunc(slices.Clone(a.runs), func(r *run) bool { return r.synced })
 	a.mu.Unlock()
+	var firstErr error
+	for _, p := range unsaved {
+		firstErr = cmp.Or(firstErr, a.saveIdentity(p))
+	}
 	for _, r := range unsynced {
-		if err := a.sync(r); err != nil {
-			a.cfg.Log.Warn("cannot save the exit code of an ended container", "dir", r.dir, "err", err)
-			return
-		}
+		firstErr = cmp.Or(firstErr, a.sync(r))
+	}
+	if firstErr != nil {
+		a.cfg.Log.Warn("cannot save the namespaces and exit codes of containers, so a restart can lose them; retrying", "err", firstErr)
 	}
 }
 
@@ -89,7 +101,11 @@ func (a *Archive) sync(r *run) error {
 	if !isKept {
 		return nil
 	}
-	return writeRecord(filepath.Join(r.dir, exitFile), r.record)
+	err := writeRecord(filepath.Join(r.dir, exitFile), r.record)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r.synced = r.synced && err == nil
+	return err
 }
 
 func sameDevice(a, b string) bool {
