@@ -138,7 +138,9 @@ func (cl *containerLogs) openLogs() {
 		}
 	}
 	for _, pod := range subdirectories(cl.podLogsDir) {
-		dirs = append(append(dirs, pod), subdirectories(pod)...)
+		if !strings.HasPrefix(filepath.Base(pod), ".") { // A hidden directory can have the logs of ended containers.
+			dirs = append(append(dirs, pod), subdirectories(pod)...)
+		}
 	}
 	for _, d := range dirs {
 		if fi, err := os.Lstat(d); err != nil || !fi.IsDir() || fi.Mode().Perm() != 0o700 {

@@ -10,7 +10,7 @@ func TestLogDirs_MadeReadableAfterUpgrade(t *testing.T) {
 	n := agentOn(t, newHost(t), t.TempDir())
 	n.cfg.LogLinksDir = t.TempDir() + "/containers"
 	n.rewire()
-	for d, mode := range map[string]os.FileMode{n.cfg.LogLinksDir: 0o700, n.cfg.PodLogsDir: 0o700, n.cfg.PodLogsDir + "/p": 0o700, n.cfg.PodLogsDir + "/p/c": 0o700, n.cfg.PodLogsDir + "/q": 0o750} {
+	for d, mode := range map[string]os.FileMode{n.cfg.LogLinksDir: 0o700, n.cfg.PodLogsDir: 0o700, n.cfg.PodLogsDir + "/p": 0o700, n.cfg.PodLogsDir + "/p/c": 0o700, n.cfg.PodLogsDir + "/.ended": 0o700, n.cfg.PodLogsDir + "/q": 0o750} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -19,7 +19,7 @@ func TestLogDirs_MadeReadableAfterUpgrade(t *testing.T) {
 		}
 	}
 	n.logs.openLogs()
-	for d, want := range map[string]os.FileMode{n.cfg.LogLinksDir: 0o755, n.cfg.PodLogsDir: 0o755, n.cfg.PodLogsDir + "/p": 0o755, n.cfg.PodLogsDir + "/p/c": 0o755, n.cfg.PodLogsDir + "/q": 0o750} {
+	for d, want := range map[string]os.FileMode{n.cfg.LogLinksDir: 0o755, n.cfg.PodLogsDir: 0o755, n.cfg.PodLogsDir + "/p": 0o755, n.cfg.PodLogsDir + "/p/c": 0o755, n.cfg.PodLogsDir + "/.ended": 0o700, n.cfg.PodLogsDir + "/q": 0o750} {
 		if fi, err := os.Stat(d); err != nil || fi.Mode().Perm() != want {
 			t.Errorf("%s: got mode %v and error %v, want %v", d, fi.Mode(), err, want)
 		}

@@ -308,3 +308,18 @@ func TestArchive_RepeatsFailedWritesOfRecords(t *testing.T) {
 	a.sweep()
 	wantAll(t, Open(a.cfg), crashLog)
 }
+
+func TestArchive_IsInsideALogDirectoryOnAnotherFileSystem(t *testing.T) {
+	cfg := openTestArchive(t).cfg
+	other, err := os.MkdirTemp("/dev/shm", "podlogs")
+	if err != nil {
+		t.Skip("there is no second file system:", err)
+	}
+	t.Cleanup(func() { must(t, os.RemoveAll(other)) })
+	must(t, os.Symlink(other, cfg.PodLogsDir))
+	a := Open(cfg)
+	startCrashedPod(t, a)
+	a.KeepContainer(web.UID, crash)
+	removePod(t, a)
+	wantAll(t, Open(cfg), crashLog)
+}

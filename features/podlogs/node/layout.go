@@ -73,6 +73,10 @@ func chooseDir(podLogsDir string) string {
 	if _, err := os.Stat(inside); err == nil {
 		return inside
 	}
+	// A btrfs subvolume is not a mount, but has a device number of its own.
+	if _, err := os.Stat(podLogsDir); err == nil && !sameDevice(podLogsDir, filepath.Dir(beside)) {
+		return inside
+	}
 	// The kernel compares the mounts of the two directories before it looks for the file, so this renames nothing.
 	const missing = ".missing"
 	if errors.Is(syscall.Rename(filepath.Join(podLogsDir, missing), filepath.Join(filepath.Dir(beside), missing)), syscall.EXDEV) {
