@@ -62,6 +62,7 @@ func TestLogSearch(t *testing.T) {
 	t.Cleanup(func() { script("rm -f 0.log.*") })
 	matches := number(writeLogs)
 	const peakKiB = "awk '/^VmHWM/ {print $2}' /proc/$(systemctl show -P MainPID noded)/status"
+	script("echo 5 >/proc/$(systemctl show -P MainPID noded)/clear_refs") // An earlier peak would hide the growth.
 	before := number(peakKiB)
 
 	measure := func(name string, search func() string) time.Duration {

@@ -101,6 +101,7 @@ func TestPodLogs_OutliveThePodAndTheLeader(t *testing.T) {
 		})
 	})
 	t.Run("silent node", func(t *testing.T) {
+		t.Cleanup(func() { in(t, host, "systemctl start noded") })
 		in(t, host, "systemctl stop noded")
 		got := logs(t, member, ns, "deployment/web")
 		in(t, host, "systemctl start noded")
