@@ -3,14 +3,18 @@ package node
 import (
 	"context"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -198,8 +202,9 @@ func TestArchive_GivesUpLogs(t *testing.T) {
 		"when they are too large":  func(a *Archive) { a.cfg.MaxBytes = blockBytes; a.sweep() },
 		"when they are turned off": func(a *Archive) { a.cfg.MaxAge = 0; a.sweep() },
 		"for space on their file system": func(a *Archive) {
-			if other, own, again := a.Release("/proc"), a.Release(a.dir), a.Release(a.dir); other != 0 || own == 0 || again != 0 {
-				t.Errorf("got %d, %d and %d bytes, want only the second call to free any", other, own, again)
+			kept := a.BytesOn(a.dir)
+			if other, own, again := a.Release("/proc"), a.Release(a.dir), a.Release(a.dir); other != 0 || own == 0 || own != kept || again != 0 {
+				t.Errorf("got %d, %d and %d bytes, want only the second call to free any, and all %d", other, own, again, kept)
 			}
 		},
 	} {
@@ -259,4 +264,62 @@ func TestProperty_NamespaceWithinItsShareLosesNothing(t *testing.T) {
 			}
 		}
 	})
+}
+
+// flakyPeer is a Target that identifies web while it is up.
+type flakyPeer struct{ isUp atomic.Bool }
+
+func (p *flakyPeer) Send(hostapi.Spec, *http.Request) (*http.Response, error) {
+	if !p.isUp.Load() {
+		return nil, hostapi.ErrUnreachable
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(`{"u1": {"namespaceUID": "ns1"}}`))}, nil
+}
+
+func TestArchive_NewPodAfterAnOutageDoesNotWaitForTheRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, peer := openTestArchive(t), &flakyPeer{}
+		a.Observe(cri.Ref{Namespace: "shop", Name: "earlier", UID: "u0"}, nil)
+		writeLog(t, a, "0.log", entry(0, "stdout F first"))
+		go a.identifyPods(t.Context(), peer)
+		time.Sleep(5 * time.Minute)
+		peer.isUp.Store(true)
+		a.Observe(web, nil)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		wantAll(t, a, "first")
+	})
+}
+
+func TestArchive_RepeatsFailedWritesOfRecords(t *testing.T) {
+	a := openTestArchive(t)
+	podDir := cri.LogDir(a.dir, web)
+	obstacles := []string{filepath.Join(podDir, identityFile), filepath.Join(podDir, "app.0.abc", exitFile)}
+	for _, path := range obstacles {
+		must(t, os.MkdirAll(filepath.Join(path, "obstacle"), 0o700))
+	}
+	startCrashedPod(t, a)
+	a.KeepContainer(web.UID, crash)
+	removePod(t, a)
+	a.sweep()
+	for _, path := range obstacles {
+		must(t, os.RemoveAll(path))
+	}
+	a.sweep()
+	wantAll(t, Open(a.cfg), crashLog)
+}
+
+func TestArchive_IsInsideALogDirectoryOnAnotherFileSystem(t *testing.T) {
+	cfg := openTestArchive(t).cfg
+	other, err := os.MkdirTemp("/dev/shm", "podlogs")
+	if err != nil {
+		t.Skip("there is no second file system:", err)
+	}
+	t.Cleanup(func() { must(t, os.RemoveAll(other)) })
+	must(t, os.Symlink(other, cfg.PodLogsDir))
+	a := Open(cfg)
+	startCrashedPod(t, a)
+	a.KeepContainer(web.UID, crash)
+	removePod(t, a)
+	wantAll(t, Open(cfg), crashLog)
 }

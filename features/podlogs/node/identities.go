@@ -16,6 +16,7 @@ import (
 const (
 	// identifyPause lets the pods that arrive together share a request. A container takes longer to start.
 	identifyPause = 50 * time.Millisecond
+	failurePause  = 500 * time.Millisecond
 	maxRetryDelay = 30 * time.Second
 )
 
@@ -32,14 +33,14 @@ func (a *Archive) identifyPods(ctx context.Context, peer hostapi.Target) {
 		if hasFailed || unidentified > 0 {
 			retry, retryDelay = time.After(wait.Jitter(retryDelay, 0.2)), min(2*retryDelay, maxRetryDelay)
 		}
-		podAdded := a.podAdded
-		if hasFailed { // The peers may be overloaded.
-			podAdded = nil
+		// The peers may be overloaded. But a new pod shows that one is back, and may be gone before the next retry.
+		if hasFailed && !delay.Sleep(ctx, failurePause) {
+			return
 		}
 		select {
 		case <-ctx.Done():
 		case <-retry:
-		case <-podAdded:
+		case <-a.podAdded:
 			retryDelay = time.Second
 		}
 	}
@@ -57,7 +58,9 @@ func (a *Archive) identify(ctx context.Context, peer hostapi.Target) (unidentifi
 	a.mu.Unlock()
 	defer func() {
 		for _, p := range identified {
-			a.saveIdentity(p)
+			if err := a.saveIdentity(p); err != nil {
+				a.cfg.Log.Warn("cannot save the namespace of a pod; retrying", "pod", p.ref.Namespace+"/"+p.ref.Name, "err", err)
+			}
 		}
 	}()
 	for batch := range slices.Chunk(pending, podlogs.MaxPodsPerRequest) {
@@ -83,16 +86,18 @@ func (a *Archive) identify(ctx context.Context, peer hostapi.Target) (unidentifi
 	return len(pending) - len(identified), nil
 }
 
-func (a *Archive) saveIdentity(p *pod) {
+func (a *Archive) saveIdentity(p *pod) error {
 	a.maintenance.Lock()
 	defer a.maintenance.Unlock()
 	a.mu.Lock()
 	isKept, record := a.pods[p.ref.UID] == p, identityRecord{Format: format, Identity: *p.identity}
 	a.mu.Unlock()
 	if !isKept {
-		return
+		return nil
 	}
-	if err := writeRecord(filepath.Join(a.podDir(p), identityFile), record); err != nil {
-		a.cfg.Log.Warn("cannot save the namespace of a pod, so a restart can hide its logs from searches", "pod", p.ref.Namespace+"/"+p.ref.Name, "err", err)
-	}
+	err := writeRecord(filepath.Join(a.podDir(p), identityFile), record)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	p.isIdentityUnsaved = err != nil
+	return err
 }
