@@ -9,12 +9,14 @@ import (
 	"github.com/tripod-cluster/tripod/features/ceph/node/daemons"
 	diagnosticsnode "github.com/tripod-cluster/tripod/features/diagnostics/node"
 	"github.com/tripod-cluster/tripod/features/diagnostics/node/nodeprobe"
+	hardwarenode "github.com/tripod-cluster/tripod/features/hardware/node"
 	powernode "github.com/tripod-cluster/tripod/features/power/node"
 	"github.com/tripod-cluster/tripod/features/security/node/cis"
 	"github.com/tripod-cluster/tripod/features/security/node/hardening"
 	sitednsnode "github.com/tripod-cluster/tripod/features/sitedns/node"
 	supplynode "github.com/tripod-cluster/tripod/features/supply/node"
 	upgradenode "github.com/tripod-cluster/tripod/features/upgrade/node"
+	usagenode "github.com/tripod-cluster/tripod/features/usage/node"
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
 
@@ -25,6 +27,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 	checker.prober = d.newProber(checker)
 	hardener := &hardening.Manager{Node: n, Active: d.security, ProbeSourceChecks: d.podNetwork.ProbeSourceChecks}
 	reload := &reloader{node: n, onSignal: d.site.Retry, config: d.config, dataplane: d.dataplane, podCIDRs: d.networks.Active.Pods, signals: reloads, started: checker.startReported}
+	usage := &usagenode.Reporter{Node: n.Name, HostUsage: d.agent.HostUsage, Claims: d.agent.ClaimUsage, Pools: d.storage.driver.Pools, Warnings: checker.tracker.Active}
 	list = feature.List{
 		sitednsnode.Feature(n, d.dns, d.networks.Active),
 		d.standbyFeature(),
@@ -46,6 +49,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.ceph.Feature(),
 		daemons.Feature(n),
 		d.backupFeature(),
+		usage.Feature(),
 		diagnosticsnode.Feature(checker.prober),
 		d.serviceProxyFeature(),
 		d.loadBalancers.feature(),
@@ -55,11 +59,21 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		upgradenode.Feature(d.node, Upkeep),
 		supplynode.BlobRelay(d.api.client, d.agent.ImageDirs),
 		timeSyncFeature(n),
+		hardwareHealthFeature(n),
 		checker.feature(),
 		d.siteSettingsFeature(reload.reload),
 		feature.Of(feature.Forever("reload", reload.run)),
 	}
 	return list
+}
+
+// hardwareHealthFeature is empty in a noded that is not the host's service, such as that of a test.
+func hardwareHealthFeature(n *feature.Node) feature.Feature {
+	if !isHostService() {
+		return feature.Feature{}
+	}
+	monitor := hardwarenode.NewMonitor(n.Name)
+	return feature.Feature{Tasks: []feature.Task{feature.Forever("hardware health", monitor.Run)}, Warnings: monitor.Warnings}
 }
 
 func (d *daemon) newHealthChecker(featureWarnings func() []health.Warning) *healthChecker {
