@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,16 @@ var consequences = []health.Code{
 	health.FencingDegraded, health.FencingAgentFailing, health.PowerControlFailing, health.TimeNotSynchronized,
 	health.CephUnhealthy, health.CephHealthUnknown, health.CephClientProblem, health.VolumeUnprotected, health.BackupVolumeLeftOut,
 	health.SupplyIncomplete, health.DNSSettingsNotApplied, health.SiteSettingsNotApplied, health.ApplicationFailing, health.WorkloadFailing,
+}
+
+// isConsequence also covers a node's warnings that occur during its start or a change.
+func isConsequence(code health.Code) bool {
+	return slices.Contains(consequences, code) || relayOf(code) == health.RelayIfLasting
+}
+
+func relayOf(code health.Code) health.Relay {
+	definition, _ := health.Lookup(code)
+	return definition.Relay
 }
 
 // settleTime is how long a warning must last before it is announced. disturbed is set while hosts fail, return or restart.
@@ -65,9 +76,14 @@ func hostKey(host string) string { return "host/" + host }
 type blindSpots struct {
 	everything, ceph bool
 	hosts            map[string]bool
+	// codes has the relayed codes of which the status lists only some warnings.
+	codes map[health.Code]bool
 }
 
 func (b *blindSpots) add(w health.Warning) {
+	if w.Host == "" && relayOf(w.Code) != health.RelayNever {
+		b.codes[w.Code] = true
+	}
 	switch w.Code {
 	case health.CephHealthUnknown, health.CephUnavailable:
 		b.ceph = b.ceph || w.Code == health.CephHealthUnknown || w.Subject == ""
@@ -83,11 +99,6 @@ func (b *blindSpots) add(w health.Warning) {
 }
 
 func (b *blindSpots) hide(w health.Warning) bool {
-	switch {
-	case b.everything, b.hosts[w.Host]:
-		return true
-	case w.Code == health.VolumeFull, w.Code == health.VolumeFillingUp: // The warning does not name the node that measures it.
-		return len(b.hosts) > 0
-	}
-	return b.ceph && w.Code != health.CephHealthUnknown && strings.HasPrefix(string(w.Code), "ceph-")
+	return b.everything || b.hosts[w.Host] || b.codes[w.Code] ||
+		b.ceph && w.Code != health.CephHealthUnknown && strings.HasPrefix(string(w.Code), "ceph-")
 }

@@ -19,6 +19,8 @@ const (
 	flappingEndTime = 30 * time.Minute
 	// warmUpTime is how long a new leader's checks may take to find a problem again.
 	warmUpTime = 10 * time.Minute
+	// relayWarmUpTime is how long a node that was away may take to report a problem again, and the peers to relay it.
+	relayWarmUpTime = 15 * time.Minute
 	// consequenceWindow is how long after a host's loss a warning without a host may still follow from it.
 	consequenceWindow = 20 * time.Minute
 	// recoveryTime is how long a consequence may outlast its cause, and how long a host may take to start.
@@ -48,6 +50,8 @@ type Observation struct {
 	// Complete is set if all checks have just run. Unchecked has the peers whose own warnings are missing.
 	Complete  bool
 	Unchecked []string
+	// NotReady has the nodes that report nothing, also those that are off on purpose and so have no warning.
+	NotReady []string
 	// ServingSince is when this peer began to serve after its start, or after a loss of the quorum.
 	ServingSince time.Time
 	Work         PlannedWork
@@ -89,6 +93,8 @@ type Decider struct {
 	// inherited has the announced problems that only an earlier leader has seen.
 	inherited map[string]bool
 	outages   map[string]*outage
+	// lastAway has when the host of each announced, relayed problem was last absent.
+	lastAway map[string]time.Time
 }
 
 // outage is the absence of a host. It is kept for recoveryTime after its end.
@@ -114,7 +120,7 @@ func NewDecider(state *State, now time.Time) *Decider {
 	}
 	d := &Decider{
 		state: state, started: now, firstSeen: map[string]time.Time{}, absentSince: map[string]time.Time{},
-		inherited: map[string]bool{}, outages: map[string]*outage{},
+		inherited: map[string]bool{}, outages: map[string]*outage{}, lastAway: map[string]time.Time{},
 	}
 	for key, a := range state.Announced {
 		d.inherited[key] = true
@@ -271,16 +277,16 @@ func (d *Decider) recentOutage(now time.Time) (found string) {
 
 // explain reports whether an outage explains w: that of its own host, of a host that it names, or else a recent one.
 func (d *Decider) explain(key string, w health.Warning, recentHost string) bool {
-	isConsequence := slices.Contains(consequences, w.Code)
+	canFollow := isConsequence(w.Code)
 	if w.Host != "" {
-		return isConsequence && d.outages[w.Host] != nil
+		return canFollow && d.outages[w.Host] != nil
 	}
 	host := d.state.Explained[key]
-	if host == "" && (isConsequence || w.Code == health.BackupFailing) {
+	if host == "" && (canFollow || w.Code == health.BackupFailing) {
 		named := words(w.Message)
 		if i := slices.IndexFunc(named, func(word string) bool { return d.outages[word] != nil }); i >= 0 {
 			host = named[i]
-		} else if isConsequence {
+		} else if canFollow {
 			host = recentHost
 		}
 	}
@@ -302,7 +308,7 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 	case isHostDown(w.Code):
 		hasNotStarted := starting && w.Since.Sub(o.ServingSince) < coldStartWindow
 		return !hasNotStarted && o.Now.Sub(d.outages[w.Host].lastPlanned) >= recoveryTime
-	case !slices.Contains(consequences, w.Code):
+	case !isConsequence(w.Code):
 		return true
 	case working: // Ceph warns of its flags from the first host of an upgrade to the last.
 		return w.Code != health.CephUnhealthy && age >= maxPlannedDelay
@@ -312,7 +318,7 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 
 // end records and returns the announced warnings that have ended.
 func (d *Decider) end(o Observation, current map[string]health.Warning) (ended []health.Warning) {
-	blind, present := blindSpots{hosts: map[string]bool{}}, map[string]bool{}
+	blind, present := blindSpots{hosts: map[string]bool{}, codes: map[health.Code]bool{}}, map[string]bool{}
 	for key, w := range current {
 		blind.add(w)
 		_, announced := d.state.Announced[key]
@@ -320,7 +326,7 @@ func (d *Decider) end(o Observation, current map[string]health.Warning) (ended [
 			present[overflowKey(w.Code)] = true
 		}
 	}
-	for _, host := range o.Unchecked {
+	for _, host := range slices.Concat(o.Unchecked, o.NotReady) {
 		blind.hosts[host] = true
 	}
 	for host, outage := range d.outages {
@@ -330,7 +336,10 @@ func (d *Decider) end(o Observation, current map[string]health.Warning) (ended [
 	}
 	for _, key := range slices.Sorted(maps.Keys(d.state.Announced)) {
 		a := d.state.Announced[key]
-		hidden := blind.hide(a.Warning) || d.inherited[key] && o.Now.Sub(d.started) < warmUpTime
+		if blind.hosts[a.Host] && relayOf(a.Code) != health.RelayNever {
+			d.lastAway[key] = o.Now
+		}
+		hidden := blind.hide(a.Warning) || o.Now.Sub(d.lastAway[key]) < relayWarmUpTime || d.inherited[key] && o.Now.Sub(d.started) < warmUpTime
 		if isHostDown(a.Code) {
 			hidden = o.Work.SwitchedOff[a.Host] || slices.Contains(o.Unchecked, a.Host) && a.Code == health.PeerUnreachable
 		}
@@ -350,6 +359,7 @@ func (d *Decider) end(o Observation, current map[string]health.Warning) (ended [
 		delete(d.state.Announced, key)
 		delete(d.absentSince, key)
 		delete(d.inherited, key)
+		delete(d.lastAway, key)
 		if len(d.state.Ended) < maxRemembered {
 			d.state.Ended[key] = o.Now.UTC()
 		}

@@ -25,6 +25,8 @@ var (
 	filling   = health.New(health.VolumeFillingUp, "", "90%").WithSubject("shop/db")
 	full      = health.New(health.VolumeFull, "", "100%").WithSubject("shop/db")
 	expiring  = health.New(health.PeerCertificateExpiring, "h2", "it was not renewed")
+	raid      = health.New(health.RAIDDegraded, "h2", "md0 lacks a disk").WithSubject("md0")
+	conflict  = health.New(health.HostNetworkConflict, "h2", "a rule drops packets")
 )
 
 type failer interface {
@@ -171,6 +173,7 @@ func TestDecide_UnknownIsNoEnd(t *testing.T) {
 	unchecked := func(host string) []health.Warning {
 		return []health.Warning{health.New(health.StatusIncomplete, host, "cannot check")}
 	}
+	silenceRAID := func(s *site) { s.Silences = Silences{{Code: health.RAIDDegraded, Until: s.Now.Add(time.Hour)}} }
 	for name, c := range map[string]struct {
 		problem health.Warning
 		instead []health.Warning
@@ -178,7 +181,7 @@ func TestDecide_UnknownIsNoEnd(t *testing.T) {
 	}{
 		"failed check":     {problem: backup, instead: unchecked("")},
 		"silent host":      {problem: expiring, instead: unchecked("h2")},
-		"unmeasured PVC":   {problem: full, instead: unchecked("h2")},
+		"shortened list":   {problem: raid, instead: []health.Warning{health.New(health.RAIDDegraded, "", "1 more")}, blind: silenceRAID},
 		"silent Ceph":      {problem: ceph, instead: []health.Warning{health.New(health.CephHealthUnknown, "", "slow")}},
 		"unfinished round": {problem: backup, blind: func(s *site) { s.Complete = false }},
 		"unasked peer":     {problem: expiring, blind: func(s *site) { s.Unchecked = []string{"h2"} }},
@@ -308,4 +311,35 @@ func TestProperty_OneSummaryEachDay(t *testing.T) {
 		}
 		s.expect("summary", "summary", "summary")
 	})
+}
+
+func TestDecide_RelayedWarningsOutlastTheirHostsAbsence(t *testing.T) {
+	s := newSite(t)
+	s.run(time.Minute, raid, conflict)
+	s.expect("began raid-degraded host-network-conflict")
+	s.NotReady = []string{"h2"} // The autoscaler has switched it off, so it has no warning.
+	s.run(time.Hour)
+	s.NotReady = nil
+	s.run(time.Minute, raid, conflict) // The report from before the absence still counts.
+	s.run(9 * time.Minute)
+	s.run(10*time.Minute, raid, conflict)
+	s.expect()
+	s.run(time.Minute, conflict)
+	s.expect("ended raid-degraded")
+}
+
+func TestDecide_PlannedRebootDelaysNoHardwareWarning(t *testing.T) {
+	s := newSite(t)
+	s.Work = PlannedWork{Running: true, Restarting: map[string]bool{"h2": true}}
+	s.run(time.Minute, nodeDown)
+	s.run(8*time.Minute, raid, conflict)
+	s.expect("began raid-degraded")
+}
+
+func TestDecide_AbsentHostKeepsNoPVCWarningOpen(t *testing.T) {
+	s := newSite(t)
+	s.Work.SwitchedOff = map[string]bool{"h5": true}
+	s.run(time.Minute, full)
+	s.run(time.Minute)
+	s.expect("began volume-full", "ended volume-full")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/features/notify"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -114,6 +115,11 @@ func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation 
 	}
 	for i, w := range result.Warnings {
 		result.Warnings[i].Host = hostOf(w.Host)
+	}
+	for _, node := range o.API.CachedNodes() {
+		if !kubenode.IsReady(node) {
+			result.NotReady = append(result.NotReady, node.Name)
+		}
 	}
 	result.Work, result.Silences = o.plannedWork(ctx, hostOf), o.silencesOrNone()
 	return result
