@@ -13,6 +13,22 @@ func isHostDown(code health.Code) bool {
 	return code == health.PeerUnreachable || code == health.NodeNotReady
 }
 
+// isWorkload reports whether a code says that an application does not work.
+func isWorkload(code health.Code) bool {
+	return code == health.WorkloadFailing || code == health.ApplicationFailing
+}
+
+// plannedDelay is how long a consequence waits while planned work runs.
+func plannedDelay(w health.Warning) time.Duration {
+	switch {
+	case w.Code != health.CephUnhealthy:
+		return 15 * time.Minute
+	case strings.HasSuffix(w.Subject, "_FLAGS"): // They are set from the first host of an upgrade to the last.
+		return 24 * time.Hour
+	}
+	return 2 * time.Hour // Ceph moves data during a change of its disks.
+}
+
 // consequences has the codes that a dead host or planned work can cause. Any other code is a problem of its own.
 var consequences = []health.Code{
 	health.PeerNotServing, health.PeerStarting, health.PeerLagging, health.PeerNotVoting, health.PeerDataOutdated, health.StatusIncomplete,

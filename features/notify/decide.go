@@ -27,9 +27,8 @@ const (
 	recoveryTime = 5 * time.Minute
 	// coldStartWindow is the time after a start in which the checks notice a host that has not started.
 	coldStartWindow = 90 * time.Second
-	// maxPlannedOutage and maxPlannedDelay limit how long planned work excuses a host, and any other warning.
+	// maxPlannedOutage limits how long planned work excuses a host.
 	maxPlannedOutage = 30 * time.Minute
-	maxPlannedDelay  = 15 * time.Minute
 	// maxRelapses is how often a host may be briefly absent again, before it is announced at once. It may be crashing.
 	maxRelapses = 4
 	// summaryTime is the time of day of the summary, in UTC.
@@ -40,6 +39,8 @@ const (
 	maxAnnouncedPerCode = 100
 	maxRemembered       = 500
 	overflowSubject     = "further warnings"
+	// overflowInterval is the least time between two messages about the further warnings of one code.
+	overflowInterval = 10 * time.Minute
 )
 
 // Observation is the leader's view of the site at one moment.
@@ -233,25 +234,28 @@ func (d *Decider) begin(o Observation, current map[string]health.Warning) (began
 		size += warningSize(a.Warning)
 		counts[a.Code]++
 	}
-	recentHost := d.recentOutage(o.Now)
+	recentHost, before := d.recentOutage(o.Now), maps.Clone(d.state.Announced)
 	for _, key := range slices.Sorted(maps.Keys(current)) {
 		w := current[key]
 		earlier, announced := d.state.Announced[key]
 		if announced && w.Severity.Rank() >= earlier.Severity.Rank() {
 			continue
 		}
-		if !announced && d.explain(key, w, recentHost) || !d.isDue(key, w, o) {
+		if !announced && d.explain(key, w, recentHost, o.Now) || !d.isDue(key, w, o) {
 			continue
 		}
 		stored := shorten(w)
 		stored.Message, stored.NextStep = health.Truncate(w.Message, maxNameBytes), ""
-		overflow, overflows := d.state.Announced[overflowKey(w.Code)]
+		overflow, overflows := before[overflowKey(w.Code)]
 		switch {
 		case announced:
-		case overflows && !overflow.At.Equal(o.Now):
+		case overflows && (!w.Since.After(overflow.Since) || o.Now.Sub(overflow.At).Abs() < overflowInterval):
 			continue
 		case size >= maxAnnouncedBytes || counts[w.Code] >= maxAnnouncedPerCode:
 			key, stored = overflowKey(w.Code), health.Warning{Code: w.Code, Severity: w.Severity, Subject: overflowSubject, Message: "too many to track each"}
+			if stored.Since = d.state.Announced[key].Since; w.Since.After(stored.Since) { // Only a later one is news.
+				stored.Since = w.Since
+			}
 		default:
 			size += warningSize(stored)
 			counts[w.Code]++
@@ -276,10 +280,13 @@ func (d *Decider) recentOutage(now time.Time) (found string) {
 }
 
 // explain reports whether an outage explains w: that of its own host, of a host that it names, or else a recent one.
-func (d *Decider) explain(key string, w health.Warning, recentHost string) bool {
+func (d *Decider) explain(key string, w health.Warning, recentHost string, now time.Time) bool {
 	canFollow := isConsequence(w.Code)
 	if w.Host != "" {
 		return canFollow && d.outages[w.Host] != nil
+	}
+	if isWorkload(w.Code) { // It may have another cause, and a lost host does not say which workloads stay down. So it only waits.
+		return recentHost != "" && now.Sub(d.firstSeen[key]) < consequenceWindow
 	}
 	host := d.state.Explained[key]
 	if host == "" && (canFollow || w.Code == health.BackupFailing) {
@@ -310,8 +317,8 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 		return !hasNotStarted && o.Now.Sub(d.outages[w.Host].lastPlanned) >= recoveryTime
 	case !isConsequence(w.Code):
 		return true
-	case working: // Ceph warns of its flags from the first host of an upgrade to the last.
-		return w.Code != health.CephUnhealthy && age >= maxPlannedDelay
+	case working:
+		return age >= plannedDelay(w)
 	}
 	return !starting
 }

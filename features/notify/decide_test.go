@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -66,7 +67,7 @@ func (s *site) failover() {
 func (s *site) run(d time.Duration, warnings ...health.Warning) {
 	s.Warnings = slices.Clone(warnings)
 	for i := range s.Warnings {
-		s.Warnings[i].Since = s.Now
+		s.Warnings[i].Since = cmp.Or(s.Warnings[i].Since, s.Now)
 	}
 	for end := s.Now.Add(d); s.Now.Before(end); {
 		s.Now = s.Now.Add(CheckInterval)
@@ -96,15 +97,17 @@ func TestDecide_DeadHostIsOneIncident(t *testing.T) {
 	s.run(10*time.Second, peerDown, nodeDown, fenced, ceph)
 	s.expect("began peer-unreachable")
 	s.run(10*time.Minute, peerDown, nodeDown, fenced, ceph, workload)
+	s.expect()
 	s.run(time.Hour, peerDown, nodeDown, fenced, ceph, workload)
+	s.expect("began workload-failing")
 	s.failover()
 	s.run(time.Hour, peerDown, nodeDown, fenced, ceph, workload, health.New(health.BackupFailing, "", "cannot reach h2: timeout"))
 	s.expect()
 	s.run(time.Minute, nodeDown, ceph, workload)
 	s.run(2*time.Minute, ceph, workload)
 	s.expect("ended peer-unreachable")
-	s.run(4*time.Minute, workload)
-	s.expect("began workload-failing")
+	s.run(4*time.Minute, ceph, workload)
+	s.expect("began ceph-unhealthy")
 }
 
 func TestDecide_DeadWorkerIsNoticedAfterItsConsequences(t *testing.T) {
@@ -342,4 +345,25 @@ func TestDecide_AbsentHostKeepsNoPVCWarningOpen(t *testing.T) {
 	s.run(time.Minute, full)
 	s.run(time.Minute)
 	s.expect("began volume-full", "ended volume-full")
+}
+
+func TestDecide_NewWarningAfterTooManyOfItsCode(t *testing.T) {
+	s := newSite(t)
+	var warnings []health.Warning
+	for i := range 2 * maxAnnouncedPerCode {
+		w := workload.WithSubject(fmt.Sprint(i))
+		w.Since = s.Now
+		warnings = append(warnings, w)
+	}
+	s.run(time.Hour, warnings...)
+	s.sent = nil
+	s.run(time.Hour, append(warnings, workload)...)
+	s.expect("began workload-failing")
+}
+
+func TestDecide_EndlessWorkHidesNoCephWarning(t *testing.T) {
+	s := newSite(t)
+	s.Work.Running = true
+	s.run(3*time.Hour, ceph, ceph.WithSubject("OSDMAP_FLAGS"))
+	s.expect("began ceph-unhealthy")
 }
