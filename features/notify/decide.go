@@ -31,6 +31,9 @@ const (
 	maxPlannedOutage = 30 * time.Minute
 	// maxRelapses is how often a host may be briefly absent again, before it is announced at once. It may be crashing.
 	maxRelapses = 4
+	// After maxHourlyMessages in an hour, all but the site's critical warnings are collected for batchInterval.
+	maxHourlyMessages = 20
+	batchInterval     = 10 * time.Minute
 	// summaryTime is the time of day of the summary, in UTC.
 	summaryTime = 6 * time.Hour
 
@@ -96,6 +99,8 @@ type Decider struct {
 	outages   map[string]*outage
 	// lastAway has when the host of each announced, relayed problem was last absent.
 	lastAway map[string]time.Time
+	// sent has the times of the last hour's messages, except those that could not wait for a batch.
+	sent []time.Time
 }
 
 // outage is the absence of a host. It is kept for recoveryTime after its end.
@@ -153,15 +158,20 @@ func (d *Decider) Unsettled(now time.Time) bool {
 func (d *Decider) Decide(o Observation) (messages []Message) {
 	current := problems(o.Warnings)
 	d.track(o, current)
-	if ended := d.end(o, current); len(ended) > 0 {
+	d.sent = slices.DeleteFunc(d.sent, func(t time.Time) bool { return o.Now.Sub(t) >= time.Hour })
+	collecting := len(d.sent) >= maxHourlyMessages && o.Now.Sub(d.sent[len(d.sent)-1]) < batchInterval
+	if ended := d.end(o, current, collecting); len(ended) > 0 {
 		messages = append(messages, NewMessage(Ended, o.Site, o.Now, ended))
 	}
-	if began := d.begin(o, current); len(began) > 0 {
+	if began := d.begin(o, current, collecting); len(began) > 0 {
 		var notes []string
 		if slices.ContainsFunc(began, func(w health.Warning) bool { return isHostDown(w.Code) }) {
 			notes = append(notes, "Warnings that follow from a missing host are not sent separately. `controld status` lists them.")
 		}
 		messages = append(messages, NewMessage(Began, o.Site, o.Now, began, notes...))
+	}
+	if !collecting {
+		d.sent = append(d.sent, slices.Repeat([]time.Time{o.Now}, len(messages))...)
 	}
 	if d.summaryDue(o) {
 		d.state.LastSummary = o.Now.UTC()
@@ -228,7 +238,7 @@ func (d *Decider) trackOutage(host string, now time.Time, planned bool) {
 }
 
 // begin records and returns the warnings to announce.
-func (d *Decider) begin(o Observation, current map[string]health.Warning) (began []health.Warning) {
+func (d *Decider) begin(o Observation, current map[string]health.Warning, collecting bool) (began []health.Warning) {
 	size, counts := 0, map[health.Code]int{}
 	for _, a := range d.state.Announced {
 		size += warningSize(a.Warning)
@@ -242,6 +252,9 @@ func (d *Decider) begin(o Observation, current map[string]health.Warning) (began
 			continue
 		}
 		if !announced && d.explain(key, w, recentHost, o.Now) || !d.isDue(key, w, o) {
+			continue
+		}
+		if collecting && (w.Severity != health.SeverityCritical || w.IsTenant()) {
 			continue
 		}
 		stored := shorten(w)
@@ -324,7 +337,7 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 }
 
 // end records and returns the announced warnings that have ended.
-func (d *Decider) end(o Observation, current map[string]health.Warning) (ended []health.Warning) {
+func (d *Decider) end(o Observation, current map[string]health.Warning, collecting bool) (ended []health.Warning) {
 	blind, present := blindSpots{hosts: map[string]bool{}, codes: map[health.Code]bool{}}, map[string]bool{}
 	for key, w := range current {
 		blind.add(w)
@@ -360,7 +373,7 @@ func (d *Decider) end(o Observation, current map[string]health.Warning) (ended [
 		if _, known := d.absentSince[key]; !known {
 			d.absentSince[key] = o.Now
 		}
-		if absent := o.Now.Sub(d.absentSince[key]); absent < endTime || a.Flapping && absent < flappingEndTime {
+		if absent := o.Now.Sub(d.absentSince[key]); collecting || absent < endTime || a.Flapping && absent < flappingEndTime {
 			continue
 		}
 		delete(d.state.Announced, key)

@@ -367,3 +367,17 @@ func TestDecide_EndlessWorkHidesNoCephWarning(t *testing.T) {
 	s.run(3*time.Hour, ceph, ceph.WithSubject("OSDMAP_FLAGS"))
 	s.expect("began ceph-unhealthy")
 }
+
+func TestDecide_ManyDifferentWarningsDoNotFlood(t *testing.T) {
+	s := newSite(t)
+	for i := range 60 {
+		s.run(time.Minute, full.WithSubject(fmt.Sprint(i)), full.WithSubject(fmt.Sprint(i+1)))
+	}
+	if limit := maxHourlyMessages + 1 + 2*int(time.Hour/batchInterval); len(s.sent) > limit {
+		t.Fatalf("got %d messages in an hour, want at most %d", len(s.sent), limit)
+	}
+	s.run(40*time.Second, nodeDown)
+	if _, announced := s.state.Announced[keyOf(nodeDown)]; !announced {
+		t.Error("got no message about a dead host, want one without a delay")
+	}
+}
