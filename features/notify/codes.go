@@ -52,7 +52,7 @@ func relayOf(code health.Code) health.Relay {
 // settleTime is how long a warning must last before it is announced. disturbed is set while hosts fail, return or restart.
 func settleTime(code health.Code, disturbed bool) time.Duration {
 	switch code {
-	case health.PeerUnreachable, health.NodeNotReady, health.PeerNotServing:
+	case health.PeerNotServing:
 		return 38 * time.Second // A daemon restarts in less.
 	case health.NodeUnreachable, health.FencingDegraded, health.CephUnhealthy:
 		return 48 * time.Second // These can precede NodeNotReady, which comes after 40 s.

@@ -56,8 +56,10 @@ type Observation struct {
 	Unchecked []string
 	// NotReady has the nodes that report nothing, also those that are off on purpose and so have no warning.
 	NotReady []string
-	// ServingSince is when this peer began to serve after its start, or after a loss of the quorum.
+	// ServingSince is the earliest time at which a peer began to serve after its start, or after a loss of the quorum.
 	ServingSince time.Time
+	// StartedPeers has the hosts whose controld has led or answered since this peer began to serve.
+	StartedPeers []string
 	Work         PlannedWork
 	Silences     Silences
 }
@@ -327,6 +329,9 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 		return false
 	case isHostDown(w.Code):
 		hasNotStarted := starting && w.Since.Sub(o.ServingSince) < coldStartWindow
+		if w.Code == health.PeerUnreachable && slices.Contains(o.StartedPeers, w.Host) {
+			hasNotStarted = false
+		}
 		return !hasNotStarted && o.Now.Sub(d.outages[w.Host].lastPlanned) >= recoveryTime
 	case !isConsequence(w.Code):
 		return true

@@ -381,3 +381,10 @@ func TestDecide_ManyDifferentWarningsDoNotFlood(t *testing.T) {
 		t.Error("got no message about a dead host, want one without a delay")
 	}
 }
+
+func TestDecide_PeerThatHasStartedGetsNoMoreTime(t *testing.T) {
+	s := newSite(t)
+	s.ServingSince, s.StartedPeers = s.Now, []string{"h2"}
+	s.run(40*time.Second, peerDown, otherDown)
+	s.expect("began peer-unreachable")
+}

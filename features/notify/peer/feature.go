@@ -30,6 +30,8 @@ type notifier struct {
 	mu sync.Mutex
 	// servingSince is when this peer began to serve after its start or a loss of the quorum. It is zero until then.
 	servingSince time.Time
+	// startedPeers has the names of the peers that have led or answered since then.
+	startedPeers []string
 }
 
 // Feature sends the notifications, and serves `controld notify`.

@@ -103,3 +103,11 @@ func TestWorkOf_ExcusesOnlyRunningWork(t *testing.T) {
 		t.Errorf("got %+v, want no work", work)
 	}
 }
+
+func TestEarliestServing_RestartOfOnePeerIsNoColdStart(t *testing.T) {
+	now := time.Now()
+	answers := map[string]ownWarnings{"silent": {}, "running": {ServingFor: time.Hour}}
+	if got, want := earliestServing(now.Add(-time.Minute), now, answers), now.Add(-time.Hour); !got.Equal(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -78,6 +78,8 @@ func (n *notifier) askPeers(ctx context.Context) map[string]ownWarnings {
 			answer, err := hostapi.Call(ctx, hostapi.Endpoint{Client: n.Hosts.Peers, URL: m.APIURLs[0]}, ownWarningsRoute, hostapi.None{})
 			if err != nil { // A peer of 0.2.0 lacks the route, and has nothing to add.
 				answer = ownWarnings{Complete: errors.Is(err, hostapi.ErrUnsupported)}
+			} else {
+				n.addStartedPeer(m.Name)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -93,6 +95,7 @@ type observer struct {
 	*notifier
 	nextDetailed time.Time
 	answers      map[string]ownWarnings
+	answered     time.Time
 }
 
 func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation {
@@ -100,7 +103,7 @@ func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation 
 	detailed := urgent || !result.Now.Before(o.nextDetailed)
 	var asking sync.WaitGroup
 	if detailed {
-		asking.Go(func() { o.answers = o.askPeers(ctx) })
+		asking.Go(func() { o.answers, o.answered = o.askPeers(ctx), result.Now })
 	}
 	result.Warnings, result.Complete = o.check(ctx, detailed)
 	if detailed {
@@ -108,6 +111,10 @@ func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation 
 	}
 	asking.Wait()
 	hostOf := o.hostNames()
+	result.ServingSince = earliestServing(result.ServingSince, o.answered, o.answers)
+	for _, name := range o.startedPeerNames() {
+		result.StartedPeers = append(result.StartedPeers, hostOf(name))
+	}
 	for name, answer := range o.answers {
 		if result.Warnings = append(result.Warnings, answer.Warnings...); !answer.Complete {
 			result.Unchecked = append(result.Unchecked, hostOf(name))
@@ -123,6 +130,16 @@ func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation 
 	}
 	result.Work, result.Silences = o.plannedWork(ctx, hostOf), o.silencesOrNone()
 	return result
+}
+
+// earliestServing keeps the restart of only this peer from counting as a cold start of the site.
+func earliestServing(own, answered time.Time, answers map[string]ownWarnings) time.Time {
+	for _, answer := range answers {
+		if since := answered.Add(-answer.ServingFor); since.Before(own) {
+			own = since
+		}
+	}
+	return own
 }
 
 // hostNames returns a function that gives a peer the name of the node on its host. It keeps all other names.

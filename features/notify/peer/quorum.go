@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -64,7 +65,23 @@ func (n *notifier) servingSinceOr(fallback time.Time) time.Time {
 func (n *notifier) setServingSince(t time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.servingSince = t
+	if n.servingSince = t; t.IsZero() {
+		n.startedPeers = nil
+	}
+}
+
+func (n *notifier) addStartedPeer(name string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !slices.Contains(n.startedPeers, name) {
+		n.startedPeers = append(n.startedPeers, name)
+	}
+}
+
+func (n *notifier) startedPeerNames() []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.startedPeers)
 }
 
 // quorumWatcher follows this peer's knowledge of a leader.
@@ -107,7 +124,8 @@ func (w *quorumWatcher) observe(ctx context.Context, channels []notify.Channel) 
 	now, unchanged := time.Now(), func(*notify.QuorumReport) {}
 	var lost *notify.Message
 	w.quorum.read(func(f *quorumFile) { lost = f.Lost })
-	if leader, _ := w.Raft.Leader(); leader == 0 {
+	leader, _ := w.Raft.Leader()
+	if leader == 0 {
 		if w.lastWithout = now; now.Sub(w.lastLeader) < notify.QuorumSettleTime {
 			return unchanged
 		}
@@ -119,6 +137,11 @@ func (w *quorumWatcher) observe(ctx context.Context, channels []notify.Channel) 
 	}
 	if w.lastLeader, w.hadLeader = now, true; w.Readiness.Ready() {
 		w.setServingSince(w.servingSinceOr(now))
+	}
+	for _, m := range w.Raft.Members() {
+		if m.ID == leader {
+			w.addStartedPeer(m.Name)
+		}
 	}
 	if lost == nil || now.Sub(w.lastWithout) < stableLeaderTime {
 		return unchanged
