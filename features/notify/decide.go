@@ -372,13 +372,10 @@ func (d *Decider) end(o Observation, current map[string]health.Warning, collecti
 			delete(d.absentSince, key)
 			continue
 		}
-		if !o.Complete {
-			continue
-		}
 		if _, known := d.absentSince[key]; !known {
 			d.absentSince[key] = o.Now
 		}
-		if absent := o.Now.Sub(d.absentSince[key]); collecting || absent < endTime || a.Flapping && absent < flappingEndTime {
+		if absent := o.Now.Sub(d.absentSince[key]); !o.Complete || collecting || absent < endTime || a.Flapping && absent < flappingEndTime {
 			continue
 		}
 		delete(d.state.Announced, key)

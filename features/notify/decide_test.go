@@ -388,3 +388,12 @@ func TestDecide_PeerThatHasStartedGetsNoMoreTime(t *testing.T) {
 	s.run(40*time.Second, peerDown, otherDown)
 	s.expect("began peer-unreachable")
 }
+
+func TestDecide_GoneWarningAsksForAllChecks(t *testing.T) {
+	s := newSite(t)
+	s.run(5*time.Minute, backup)
+	s.Complete = false
+	if s.run(CheckInterval); !s.decider.Unsettled(s.Now) {
+		t.Error("got no request for all checks, want one that confirms the end")
+	}
+}

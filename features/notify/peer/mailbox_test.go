@@ -111,3 +111,12 @@ func TestEarliestServing_RestartOfOnePeerIsNoColdStart(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestDetailedInterval_LimitsTheShareOfSlowChecks(t *testing.T) {
+	for _, took := range []time.Duration{time.Millisecond, time.Second, 20 * time.Second} {
+		urgent, idle := detailedInterval(took, true), detailedInterval(took, false)
+		if urgent < urgentShare*took || idle < max(urgent, idleInterval) || idle > maxDetailedInterval {
+			t.Errorf("checks of %v: got %v while a warning settles and else %v, want both within their limits", took, urgent, idle)
+		}
+	}
+}

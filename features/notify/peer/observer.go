@@ -19,10 +19,11 @@ import (
 )
 
 const (
-	// The detailed checks run every detailedInterval, unless they would then take more than one part in detailedShare of
-	// the time.
-	detailedInterval    = 18 * time.Second
-	detailedShare       = 20
+	// The detailed checks run every idleInterval, and in each round while a warning begins or ends. They take at most one
+	// part in idleShare or in urgentShare of the time, because they read all Secrets.
+	idleInterval        = 58 * time.Second
+	idleShare           = 100
+	urgentShare         = 5
 	maxDetailedInterval = 3 * time.Minute
 	peerTimeout         = 4 * time.Second
 	operationsTimeout   = 2 * time.Second
@@ -59,7 +60,9 @@ func (n *notifier) ownWarnings(ctx context.Context) (ownWarnings, error) {
 func (n *notifier) lastOwnWarnings() ownWarnings {
 	now := time.Now()
 	own := ownWarnings{Complete: n.checked.Load(), ServingFor: now.Sub(n.servingSinceOr(now))}
-	own.Warnings = slices.DeleteFunc(health.Problems(n.Health.Active()), func(w health.Warning) bool { return w.Host != n.Identity.Name })
+	own.Warnings = slices.DeleteFunc(health.Problems(n.Health.Active()), func(w health.Warning) bool {
+		return w.Host != n.Identity.Name || w.Relayed || w.Code == health.NodeNotReady // The leader's own copies are newer.
+	})
 	return own
 }
 
@@ -93,25 +96,34 @@ func (n *notifier) askPeers(ctx context.Context) map[string]ownWarnings {
 // observer collects the leader's observations.
 type observer struct {
 	*notifier
-	nextDetailed time.Time
+	// lastDetailed is when the detailed checks last began, and the other peers were asked.
+	lastDetailed time.Time
+	detailedTook time.Duration
 	answers      map[string]ownWarnings
-	answered     time.Time
+}
+
+// detailedInterval returns the least time between the starts of two runs of the detailed checks.
+func detailedInterval(took time.Duration, urgent bool) time.Duration {
+	if urgent {
+		return urgentShare * took
+	}
+	return min(max(idleInterval, idleShare*took), maxDetailedInterval)
 }
 
 func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation {
 	result := notify.Observation{Now: time.Now(), Site: o.site(), ServingSince: o.servingSinceOr(time.Now())}
-	detailed := urgent || !result.Now.Before(o.nextDetailed)
+	detailed := result.Now.Sub(o.lastDetailed) >= detailedInterval(o.detailedTook, urgent)
 	var asking sync.WaitGroup
 	if detailed {
-		asking.Go(func() { o.answers, o.answered = o.askPeers(ctx), result.Now })
+		asking.Go(func() { o.answers = o.askPeers(ctx) })
 	}
 	result.Warnings, result.Complete = o.check(ctx, detailed)
 	if detailed {
-		o.nextDetailed = result.Now.Add(min(max(detailedInterval, detailedShare*time.Since(result.Now)), maxDetailedInterval))
+		o.lastDetailed, o.detailedTook = result.Now, time.Since(result.Now)
 	}
 	asking.Wait()
 	hostOf := o.hostNames()
-	result.ServingSince = earliestServing(result.ServingSince, o.answered, o.answers)
+	result.ServingSince = earliestServing(result.ServingSince, o.lastDetailed, o.answers)
 	for _, name := range o.startedPeerNames() {
 		result.StartedPeers = append(result.StartedPeers, hostOf(name))
 	}
