@@ -40,7 +40,7 @@ The exit code is 2 if a channel fails.`,
 				return err
 			}
 			if slices.ContainsFunc(status.Channels, func(s notify.ChannelStatus) bool { return s.Error != "" }) {
-				return cli.Exit(cli.ExitDegraded, errors.New("a channel fails, and is retried: `controld notify test` says what to do"))
+				return cli.Exit(cli.ExitDegraded, errors.New("a channel fails: `controld notify test` says what to do"))
 			}
 			return nil
 		},

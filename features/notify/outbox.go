@@ -2,9 +2,11 @@ package notify
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tripod-cluster/tripod/api/health"
@@ -17,6 +19,19 @@ const (
 	failureTolerance = 10 * time.Minute
 )
 
+// ErrRejected means that a server objects to the content of one message, and may take others.
+var ErrRejected = errors.New("the server rejects the message")
+
+// PartialDeliveryError means that a mail has gone to all recipients except the refused ones.
+type PartialDeliveryError struct {
+	Refused []string
+	Err     error
+}
+
+func (e *PartialDeliveryError) Error() string {
+	return fmt.Sprintf("the mail went to all but %s: %v", strings.Join(e.Refused, ", "), e.Err)
+}
+
 // QueuedMessage is a message with the channels that have not taken it yet.
 type QueuedMessage struct {
 	Message
@@ -27,8 +42,10 @@ type QueuedMessage struct {
 type Failure struct {
 	FailingSince time.Time `json:"failingSince,omitzero"`
 	Error        string    `json:"error,omitempty"`
-	// Dropped counts the messages that were removed from a full outbox.
+	// Dropped counts the messages that were removed from a full outbox, or because the server kept rejecting them.
 	Dropped int `json:"dropped,omitempty"`
+	// Refused has the recipients that did not get the last mail, which the others got.
+	Refused []string `json:"refused,omitempty"`
 }
 
 // Outbox is a bounded queue of messages. Each channel takes them in order, at its own pace.
@@ -86,7 +103,7 @@ func (o *Outbox) Next(channel Channel) (Message, bool) {
 			continue
 		}
 		if dropped := o.Failures[channel].Dropped; dropped > 0 {
-			queued.Notes = append(slices.Clone(queued.Notes), fmt.Sprintf("Earlier messages were dropped, because too many were waiting: %d.", dropped))
+			queued.Notes = append(slices.Clone(queued.Notes), fmt.Sprintf("Earlier messages were dropped, because too many were waiting or the server rejected them: %d.", dropped))
 		}
 		return queued.Message, true
 	}
@@ -99,12 +116,34 @@ func (o *Outbox) Delivered(channel Channel, id string) {
 	delete(o.Failures, channel)
 }
 
-// Failed records a failed attempt.
-func (o *Outbox) Failed(channel Channel, err error, now time.Time) {
+// Failed records a failed attempt to deliver the message with this ID. The message stays, unless some recipients have it,
+// or it has been rejected for so long that it must not hold up the later ones.
+func (o *Outbox) Failed(channel Channel, id string, err error, now time.Time) {
+	partial, isPartial := errors.AsType[*PartialDeliveryError](err)
+	isBlocking := errors.Is(err, ErrRejected) && o.Waiting(channel) > 1 && o.Failures[channel].lasts(now)
 	o.editFailure(channel, func(f *Failure) {
 		if f.Error = health.Truncate(err.Error(), maxTextBytes); f.FailingSince.IsZero() {
 			f.FailingSince = now.UTC()
 		}
+		if isPartial {
+			f.Refused, f.Dropped = partial.Refused, 0
+		} else if isBlocking {
+			f.Dropped++
+		}
+	})
+	if isPartial || isBlocking {
+		o.remove(func(m Message, c Channel) bool { return c == channel && m.ID == id })
+	}
+}
+
+func (f Failure) lasts(now time.Time) bool {
+	return !f.FailingSince.IsZero() && now.Sub(f.FailingSince).Abs() >= failureTolerance
+}
+
+// KeepRecipients forgets a refusal once none of its recipients is configured.
+func (o *Outbox) KeepRecipients(to []string) {
+	maps.DeleteFunc(o.Failures, func(_ Channel, f Failure) bool {
+		return len(f.Refused) > 0 && !slices.ContainsFunc(f.Refused, func(refused string) bool { return slices.Contains(to, refused) })
 	})
 }
 
@@ -113,14 +152,14 @@ func (o *Outbox) KeepChannels(channels []Channel) {
 	o.remove(func(_ Message, c Channel) bool { return !slices.Contains(channels, c) })
 }
 
-// remove also forgets the failures of the channels for which nothing waits any more.
+// remove also forgets the failures of the channels for which nothing waits any more, except a recipient's refusal.
 func (o *Outbox) remove(unwanted func(Message, Channel) bool) {
 	for i := range o.Messages {
 		queued := &o.Messages[i]
 		queued.Channels = slices.DeleteFunc(slices.Clone(queued.Channels), func(c Channel) bool { return unwanted(queued.Message, c) })
 	}
 	o.Messages = slices.DeleteFunc(o.Messages, func(queued QueuedMessage) bool { return len(queued.Channels) == 0 })
-	maps.DeleteFunc(o.Failures, func(c Channel, _ Failure) bool { return o.Waiting(c) == 0 })
+	maps.DeleteFunc(o.Failures, func(c Channel, f Failure) bool { return o.Waiting(c) == 0 && len(f.Refused) == 0 })
 }
 
 // Waiting counts the messages that a channel has not taken.
@@ -136,7 +175,7 @@ func (o *Outbox) Waiting(channel Channel) (count int) {
 // Warnings has one for each of the channels that keeps failing. host is empty for the site's outbox.
 func (o *Outbox) Warnings(host string, channels []Channel, now time.Time) (warnings []health.Warning) {
 	for _, channel := range channels {
-		if f := o.Failures[channel]; !f.FailingSince.IsZero() && now.Sub(f.FailingSince) >= failureTolerance {
+		if f := o.Failures[channel]; f.lasts(now) {
 			w := health.Newf(health.NotificationsFailing, host, "notifications by %s fail (%d waiting): %s", channel, o.Waiting(channel), f.Error)
 			w.Subject, w.Since = string(channel), f.FailingSince.Truncate(time.Second)
 			warnings = append(warnings, w)

@@ -54,8 +54,8 @@ func TestOutbox_WarnsOfLastingFailure(t *testing.T) {
 	var o Outbox
 	now, channels := time.Now(), []Channel{Mail}
 	o.Add(NewMessage(Test, "lab", now, nil), channels)
-	o.Failed(Mail, errors.New("refused"), now)
-	o.Failed(Mail, errors.New("refused"), now.Add(5*time.Minute))
+	o.Failed(Mail, o.Messages[0].ID, errors.New("refused"), now)
+	o.Failed(Mail, o.Messages[0].ID, errors.New("refused"), now.Add(5*time.Minute))
 	early, late := o.Warnings("", channels, now.Add(5*time.Minute)), o.Warnings("", channels, now.Add(failureTolerance))
 	if len(early) != 0 || len(late) != 1 {
 		t.Errorf("got %v and then %v, want no warning and then one", early, late)
@@ -91,5 +91,34 @@ func TestQuorumReport(t *testing.T) {
 		if mails := drain(&r.Outbox, Mail); len(syslog) != c.wantSyslog || len(mails) != c.wantMail {
 			t.Errorf("%s: got %d syslog messages and %d mails, want %d and %d", name, len(syslog), len(mails), c.wantSyslog, c.wantMail)
 		}
+	}
+}
+
+func TestOutbox_RefusedRecipientWarnsUntilItIsRemoved(t *testing.T) {
+	var o Outbox
+	now, channels := time.Now(), []Channel{Mail}
+	o.Add(NewMessage(Test, "lab", now, nil), channels)
+	o.Failed(Mail, o.Messages[0].ID, &PartialDeliveryError{Refused: []string{"gone"}, Err: errors.New("550")}, now)
+	o.KeepChannels(channels)
+	o.KeepRecipients([]string{"ops", "gone"})
+	if o.Waiting(Mail) != 0 || len(o.Warnings("", channels, now.Add(failureTolerance))) != 1 {
+		t.Errorf("got %+v, want no second copy, and a warning", o)
+	}
+	if o.KeepRecipients([]string{"ops"}); len(o.Failures) > 0 {
+		t.Errorf("got %+v after the recipient's removal, want no failure", o)
+	}
+}
+
+func TestOutbox_RejectedMessageBlocksNoOther(t *testing.T) {
+	var o Outbox
+	now := time.Now()
+	for _, kind := range []Kind{Summary, Test} {
+		o.Add(NewMessage(kind, "lab", now, nil), []Channel{Webhook})
+	}
+	for _, age := range []time.Duration{0, time.Minute, failureTolerance, time.Hour} {
+		o.Failed(Webhook, o.Messages[0].ID, ErrRejected, now.Add(age))
+	}
+	if got := drain(&o, Webhook); len(got) != 1 || got[0].Kind != Test || len(got[0].Notes) != 1 {
+		t.Errorf("got %+v, want the last message with a note about the first", got)
 	}
 }

@@ -56,6 +56,8 @@ func NextStep(channel notify.Channel, err error) string {
 		return "Check the address and the port in " + key + ", and that the server runs and every peer can connect to it."
 	}
 	switch text := err.Error(); {
+	case channel == notify.Mail && strings.Contains(text, "the recipient "):
+		return "Correct or remove that address in notifyMail.to, or let the server accept mail for it."
 	case channel == notify.Mail && strings.Contains(text, "STARTTLS"):
 		return "Turn STARTTLS on at the server, or set notifyMail.tls to implicit or none."
 	case channel == notify.Mail && strings.Contains(text, "AUTH"):

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"io"
 	"mime"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"net/textproto"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -92,7 +94,9 @@ func serveSMTP(conn net.Conn, config *tls.Config) (body string) {
 		}
 		switch verb, _, _ := strings.Cut(line, " "); {
 		case verb == "EHLO" && config != nil:
-			reply = "250-hello\r\n250-STARTTLS\r\n250 AUTH PLAIN"
+			reply = "250-hello\r\n250-STARTTLS\r\n250-SMTPUTF8\r\n250 AUTH PLAIN"
+		case strings.Contains(line, "gone@"), strings.HasSuffix(line, "SMTPUTF8"):
+			reply = "550 no"
 		case verb == "STARTTLS":
 			reply = "220 go ahead"
 		case line == "AUTH PLAIN "+base64.StdEncoding.EncodeToString([]byte("\x00tripod\x00"+secret)):
@@ -142,6 +146,22 @@ func TestSend_Mail(t *testing.T) {
 				t.Errorf("got the header %q, want the subject %q and no Bcc", m.Header, testMessage().Title())
 			}
 		})
+	}
+}
+
+func TestSend_MailWithRefusedRecipient(t *testing.T) {
+	const gone = "Gone <gone@example.com>"
+	for _, to := range [][]string{{gone, "b@example.com"}, {gone}} {
+		address, received := serveOnce(t, func(conn net.Conn) string { return serveSMTP(conn, nil) })
+		config := peer.SiteConfig{NotifyMail: peer.MailConfig{Server: address, From: "a@example.com", To: to, TLS: peer.MailNoTLS}}
+		err := Send(t.Context(), config, notify.Mail, "h1", testMessage())
+		if err == nil || !strings.Contains(NextStep(notify.Mail, err), "notifyMail.to") {
+			t.Fatalf("%q: got the error %v, want advice about the recipient", to, err)
+		}
+		partial, isPartial := errors.AsType[*notify.PartialDeliveryError](err)
+		if want := len(to) > 1; <-received != "" != want || isPartial != want || isPartial && !slices.Equal(partial.Refused, []string{gone}) {
+			t.Errorf("%q: got the error %v, want a delivery exactly if another recipient remains", to, err)
+		}
 	}
 }
 

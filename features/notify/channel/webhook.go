@@ -56,10 +56,12 @@ func sendWebhook(ctx context.Context, c peer.WebhookConfig, m notify.Message) er
 		return fmt.Errorf("webhook %s: %w", request.URL.Host, err)
 	}
 	defer response.Body.Close()
-	switch code := response.StatusCode; code / 100 {
-	case 2:
+	switch code := response.StatusCode; {
+	case code/100 == 2:
 		return nil
-	case 3:
+	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge, code == http.StatusUnprocessableEntity:
+		return fmt.Errorf("webhook %s: %w: %d %s", request.URL.Host, notify.ErrRejected, code, http.StatusText(code))
+	case code/100 == 3:
 		return fmt.Errorf("webhook %s: the answer is a redirect (%d), which is not followed", request.URL.Host, code)
 	default: // The body may quote the URL.
 		return fmt.Errorf("webhook %s: the answer is %d %s", request.URL.Host, code, http.StatusText(code))

@@ -85,6 +85,7 @@ func (n *notifier) notify(ctx context.Context) error {
 		if observation := observer.observe(ctx, decider.Unsettled(time.Now())); n.hasQuorum(ctx) {
 			err := box.update(ctx, func(s *siteState) {
 				s.Outbox.KeepChannels(channels)
+				s.Outbox.KeepRecipients(n.settings().NotifyMail.To)
 				for _, message := range decider.Decide(observation) {
 					s.Outbox.Add(message, channels)
 				}

@@ -91,9 +91,9 @@ func (b *mailbox[T]) deliverNext(ctx context.Context, log *slog.Logger, channel 
 	case ctx.Err() != nil:
 		return 0
 	default:
-		wait, record = retryInterval, func(value *T) { b.outbox(value).Failed(channel, err, time.Now()) }
+		wait, record = retryInterval, func(value *T) { b.outbox(value).Failed(channel, message.ID, err, time.Now()) }
 		if !wasFailing {
-			log.Warn("cannot send a notification; retrying", "channel", channel, "err", err)
+			log.Warn("cannot send a notification", "channel", channel, "err", err)
 		}
 	}
 	// A delivery is recorded also while the leadership moves, or the next leader would repeat it.

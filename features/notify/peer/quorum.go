@@ -110,6 +110,7 @@ func (n *notifier) watchQuorum(ctx context.Context) error {
 		err := n.quorum.update(ctx, func(f *quorumFile) {
 			change(&f.QuorumReport)
 			f.Outbox.KeepChannels(channels)
+			f.Outbox.KeepRecipients(nil) // The leader reports a refusal, and has further mails that can end it.
 		})
 		if err != nil && !failing {
 			n.Log.Warn("cannot save the report of a lost quorum; a restart may lose or repeat it", "err", err)
