@@ -33,14 +33,13 @@ backupDirectory: {peer: %[2]s, path: /var/backups/notify}
 type site struct {
 	*testbed.Testbed
 	receiver testbed.Host
-	started  time.Time
 	// inbox returns the messages of the channel that the step observes.
 	inbox func() ([]message, error)
 }
 
 func TestNotifications(t *testing.T) {
 	bed := testbed.New(t, testbed.Spec{Name: "notify", Peers: 3, Bare: 1, Images: []string{"postgres"}, WaitLimit: 5 * time.Minute})
-	s := site{Testbed: bed, receiver: bed.Host(4), started: time.Now()}
+	s := site{Testbed: bed, receiver: bed.Host(4)}
 	s.inbox = s.mails
 	s.setUp(t)
 	s.step(t, "failed-backup", s.testFailedBackup)
@@ -143,19 +142,21 @@ func (s site) check(t *testing.T, i incident) {
 	var got []message
 	awaitMessages := func(count int) {
 		t.Helper()
-		testbed.Eventually(t, 5*time.Minute, fmt.Sprintf("message %d of the incident", count), func() error {
+		testbed.Await(t, fmt.Sprintf("message %d of the incident", count), func() error {
 			all, err := s.inbox()
 			if err != nil {
 				return err
 			}
-			if got = all[len(before):]; len(got) < count {
+			// The end of a warning of the setup or of an earlier step comes some time after the status is clean.
+			got = slices.DeleteFunc(all[len(before):], func(m message) bool { return m.isEnd() && !strings.Contains(m.text, string(i.code)) })
+			if len(got) < count {
 				return fmt.Errorf("got %q", titles(got))
 			}
 			return nil
 		})
 	}
 	i.cause()
-	testbed.Eventually(t, 5*time.Minute, "the warning "+string(i.code), func() error {
+	testbed.Await(t, "the warning "+string(i.code), func() error {
 		status, err := i.witness.Status()
 		if err != nil {
 			return err
@@ -179,7 +180,7 @@ func (s site) check(t *testing.T, i incident) {
 	i.mend()
 	s.awaitRecovery(t)
 	awaitMessages(2)
-	if len(got) != 2 || !strings.Contains(got[1].title, "ENDED") || !strings.Contains(got[1].text, string(i.code)) {
+	if len(got) != 2 || !got[1].isEnd() {
 		t.Errorf("got %q, want the beginning and the end of %s", got, i.code)
 	}
 }
@@ -206,12 +207,6 @@ func (s site) followers(t *testing.T) []testbed.Host {
 
 // testPowerCut takes the leader, so that its successor has to send.
 func (s site) testPowerCut(t *testing.T) {
-	testbed.Await(t, "the end of the cold start, in which hosts get more time", func() error {
-		if age := time.Since(s.started); age < 100*time.Second {
-			return fmt.Errorf("the site is %v old", age)
-		}
-		return nil
-	})
 	victim, witness := s.Leader(t), s.followers(t)[0]
 	s.check(t, incident{
 		witness: witness, code: health.PeerUnreachable, where: "host " + victim.Name(),
@@ -257,8 +252,8 @@ func (s site) testUpgrade(t *testing.T) {
 	s.Host(1).Await(t, "controld notify", "syslog: 0 messages waiting")
 	after, err := s.syslogMessages()
 	testbed.Must(t, err)
-	if len(after) != len(before) {
-		t.Errorf("got %q during the upgrade, want no message", after[len(before):])
+	if began := slices.DeleteFunc(after[len(before):], message.isEnd); len(began) > 0 { // Only an earlier warning can end.
+		t.Errorf("got %q during the upgrade, want no message", began)
 	}
 	for _, h := range s.Peers() {
 		h.Run(t, "journalctl -u controld >/root/journal; if grep correct-hors[e] /root/journal; then exit 1; fi")

@@ -57,6 +57,8 @@ func (s site) start(t *testing.T, server string) { s.receiver.Run(t, fmt.Sprintf
 // message is a notification as a server has stored it.
 type message struct{ title, text string }
 
+func (m message) isEnd() bool { return strings.Contains(m.title, "] ENDED: ") }
+
 // isCounted leaves out test messages, and those that depend on the time of day, or on how long the mail server was down.
 func (m message) isCounted() bool {
 	ignored := []string{"Test message", "Daily summary", health.Warning{Code: health.NotificationsFailing}.Title()}
