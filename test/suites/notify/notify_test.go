@@ -185,18 +185,29 @@ func (s site) check(t *testing.T, i incident) {
 	}
 }
 
+// testFailedBackup blocks the leader's staging directory. An unusable destination would refuse the command before a run begins.
 func (s site) testFailedBackup(t *testing.T) {
+	const (
+		tmp     = "/var/lib/controld/tmp"
+		block   = "[ -d " + tmp + " ] || install -d -m 700 -o controld -g controld " + tmp + "; mkdir -p " + tmp + "/backup-site/owned-by-root"
+		unblock = "rm -rf " + tmp + "/backup-site"
+	)
 	operator := s.Host(1)
-	const unlock = "chmod 700 /var/backups/notify"
+	onPeers := func(script string) {
+		for _, h := range s.Peers() {
+			h.Run(t, script)
+		}
+	}
 	t.Cleanup(func() {
 		if t.Failed() { // The warning would fail the other steps.
-			t.Log(operator.Try(unlock + "; controld backup create"))
+			onPeers(unblock)
+			t.Log(operator.Try("controld backup create"))
 		}
 	})
 	s.check(t, incident{
 		witness: operator, code: health.BackupFailing, where: "Where: site ",
-		cause: func() { operator.ExpectFailure(t, "chmod 0 /var/backups/notify; controld backup create") },
-		mend:  func() { operator.Await(t, unlock+"; controld backup create") },
+		cause: func() { onPeers(block); operator.ExpectFailure(t, "controld backup create") },
+		mend:  func() { onPeers(unblock); operator.Await(t, "controld backup create") },
 	})
 }
 
