@@ -132,7 +132,7 @@ func TestDecide_PlannedWork(t *testing.T) {
 	s.run(10*time.Minute, peerDown, nodeDown, ceph, workload)
 	s.expect()
 	s.run(time.Minute, peerDown, nodeDown, otherDown, backup)
-	s.expect("began backup-failing", "began node-not-ready")
+	s.expect("began node-not-ready backup-failing")
 	s.Work = PlannedWork{}
 	s.run(6*time.Minute, peerDown, otherDown, backup, health.New(health.UpgradeStopped, "", "timeout"))
 	s.expect("began upgrade-stopped", "began peer-unreachable")
