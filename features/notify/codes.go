@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +11,22 @@ import (
 // isHostDown reports whether a code says that a host, or one of its daemons, is gone.
 func isHostDown(code health.Code) bool {
 	return code == health.PeerUnreachable || code == health.NodeNotReady
+}
+
+// isWorkload reports whether a code says that an application does not work.
+func isWorkload(code health.Code) bool {
+	return code == health.WorkloadFailing || code == health.ApplicationFailing
+}
+
+// plannedDelay is how long a consequence waits while planned work runs.
+func plannedDelay(w health.Warning) time.Duration {
+	switch {
+	case w.Code != health.CephUnhealthy:
+		return 15 * time.Minute
+	case strings.HasSuffix(w.Subject, "_FLAGS"): // They are set from the first host of an upgrade to the last.
+		return 24 * time.Hour
+	}
+	return 2 * time.Hour // Ceph moves data during a change of its disks.
 }
 
 // consequences has the codes that a dead host or planned work can cause. Any other code is a problem of its own.
@@ -22,10 +39,20 @@ var consequences = []health.Code{
 	health.SupplyIncomplete, health.DNSSettingsNotApplied, health.SiteSettingsNotApplied, health.ApplicationFailing, health.WorkloadFailing,
 }
 
+// isConsequence also covers a node's warnings that occur during its start or a change.
+func isConsequence(code health.Code) bool {
+	return slices.Contains(consequences, code) || relayOf(code) == health.RelayIfLasting
+}
+
+func relayOf(code health.Code) health.Relay {
+	definition, _ := health.Lookup(code)
+	return definition.Relay
+}
+
 // settleTime is how long a warning must last before it is announced. disturbed is set while hosts fail, return or restart.
 func settleTime(code health.Code, disturbed bool) time.Duration {
 	switch code {
-	case health.PeerUnreachable, health.NodeNotReady, health.PeerNotServing:
+	case health.PeerNotServing:
 		return 38 * time.Second // A daemon restarts in less.
 	case health.NodeUnreachable, health.FencingDegraded, health.CephUnhealthy:
 		return 48 * time.Second // These can precede NodeNotReady, which comes after 40 s.
@@ -65,9 +92,14 @@ func hostKey(host string) string { return "host/" + host }
 type blindSpots struct {
 	everything, ceph bool
 	hosts            map[string]bool
+	// codes has the relayed codes of which the status lists only some warnings.
+	codes map[health.Code]bool
 }
 
 func (b *blindSpots) add(w health.Warning) {
+	if w.Host == "" && relayOf(w.Code) != health.RelayNever {
+		b.codes[w.Code] = true
+	}
 	switch w.Code {
 	case health.CephHealthUnknown, health.CephUnavailable:
 		b.ceph = b.ceph || w.Code == health.CephHealthUnknown || w.Subject == ""
@@ -83,11 +115,6 @@ func (b *blindSpots) add(w health.Warning) {
 }
 
 func (b *blindSpots) hide(w health.Warning) bool {
-	switch {
-	case b.everything, b.hosts[w.Host]:
-		return true
-	case w.Code == health.VolumeFull, w.Code == health.VolumeFillingUp: // The warning does not name the node that measures it.
-		return len(b.hosts) > 0
-	}
-	return b.ceph && w.Code != health.CephHealthUnknown && strings.HasPrefix(string(w.Code), "ceph-")
+	return b.everything || b.hosts[w.Host] || b.codes[w.Code] ||
+		b.ceph && w.Code != health.CephHealthUnknown && strings.HasPrefix(string(w.Code), "ceph-")
 }

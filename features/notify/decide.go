@@ -19,17 +19,21 @@ const (
 	flappingEndTime = 30 * time.Minute
 	// warmUpTime is how long a new leader's checks may take to find a problem again.
 	warmUpTime = 10 * time.Minute
+	// relayWarmUpTime is how long a node that was away may take to report a problem again, and the peers to relay it.
+	relayWarmUpTime = 15 * time.Minute
 	// consequenceWindow is how long after a host's loss a warning without a host may still follow from it.
 	consequenceWindow = 20 * time.Minute
 	// recoveryTime is how long a consequence may outlast its cause, and how long a host may take to start.
 	recoveryTime = 5 * time.Minute
 	// coldStartWindow is the time after a start in which the checks notice a host that has not started.
 	coldStartWindow = 90 * time.Second
-	// maxPlannedOutage and maxPlannedDelay limit how long planned work excuses a host, and any other warning.
+	// maxPlannedOutage limits how long planned work excuses a host.
 	maxPlannedOutage = 30 * time.Minute
-	maxPlannedDelay  = 15 * time.Minute
 	// maxRelapses is how often a host may be briefly absent again, before it is announced at once. It may be crashing.
 	maxRelapses = 4
+	// After maxHourlyMessages in an hour, all but the site's critical warnings are collected for batchInterval.
+	maxHourlyMessages = 20
+	batchInterval     = 10 * time.Minute
 	// summaryTime is the time of day of the summary, in UTC.
 	summaryTime = 6 * time.Hour
 
@@ -38,6 +42,8 @@ const (
 	maxAnnouncedPerCode = 100
 	maxRemembered       = 500
 	overflowSubject     = "further warnings"
+	// overflowInterval is the least time between two messages about the further warnings of one code.
+	overflowInterval = 10 * time.Minute
 )
 
 // Observation is the leader's view of the site at one moment.
@@ -48,8 +54,12 @@ type Observation struct {
 	// Complete is set if all checks have just run. Unchecked has the peers whose own warnings are missing.
 	Complete  bool
 	Unchecked []string
-	// ServingSince is when this peer began to serve after its start, or after a loss of the quorum.
+	// NotReady has the nodes that report nothing, also those that are off on purpose and so have no warning.
+	NotReady []string
+	// ServingSince is the earliest time at which a peer began to serve after its start, or after a loss of the quorum.
 	ServingSince time.Time
+	// StartedPeers has the hosts whose controld has led or answered since this peer began to serve.
+	StartedPeers []string
 	Work         PlannedWork
 	Silences     Silences
 }
@@ -89,6 +99,10 @@ type Decider struct {
 	// inherited has the announced problems that only an earlier leader has seen.
 	inherited map[string]bool
 	outages   map[string]*outage
+	// lastAway has when the host of each announced, relayed problem was last absent.
+	lastAway map[string]time.Time
+	// sent has the times of the last hour's messages, except those that could not wait for a batch.
+	sent []time.Time
 }
 
 // outage is the absence of a host. It is kept for recoveryTime after its end.
@@ -114,7 +128,7 @@ func NewDecider(state *State, now time.Time) *Decider {
 	}
 	d := &Decider{
 		state: state, started: now, firstSeen: map[string]time.Time{}, absentSince: map[string]time.Time{},
-		inherited: map[string]bool{}, outages: map[string]*outage{},
+		inherited: map[string]bool{}, outages: map[string]*outage{}, lastAway: map[string]time.Time{},
 	}
 	for key, a := range state.Announced {
 		d.inherited[key] = true
@@ -146,15 +160,20 @@ func (d *Decider) Unsettled(now time.Time) bool {
 func (d *Decider) Decide(o Observation) (messages []Message) {
 	current := problems(o.Warnings)
 	d.track(o, current)
-	if ended := d.end(o, current); len(ended) > 0 {
+	d.sent = slices.DeleteFunc(d.sent, func(t time.Time) bool { return o.Now.Sub(t) >= time.Hour })
+	collecting := len(d.sent) >= maxHourlyMessages && o.Now.Sub(d.sent[len(d.sent)-1]) < batchInterval
+	if ended := d.end(o, current, collecting); len(ended) > 0 {
 		messages = append(messages, NewMessage(Ended, o.Site, o.Now, ended))
 	}
-	if began := d.begin(o, current); len(began) > 0 {
+	if began := d.begin(o, current, collecting); len(began) > 0 {
 		var notes []string
 		if slices.ContainsFunc(began, func(w health.Warning) bool { return isHostDown(w.Code) }) {
 			notes = append(notes, "Warnings that follow from a missing host are not sent separately. `controld status` lists them.")
 		}
 		messages = append(messages, NewMessage(Began, o.Site, o.Now, began, notes...))
+	}
+	if !collecting {
+		d.sent = append(d.sent, slices.Repeat([]time.Time{o.Now}, len(messages))...)
 	}
 	if d.summaryDue(o) {
 		d.state.LastSummary = o.Now.UTC()
@@ -221,31 +240,37 @@ func (d *Decider) trackOutage(host string, now time.Time, planned bool) {
 }
 
 // begin records and returns the warnings to announce.
-func (d *Decider) begin(o Observation, current map[string]health.Warning) (began []health.Warning) {
+func (d *Decider) begin(o Observation, current map[string]health.Warning, collecting bool) (began []health.Warning) {
 	size, counts := 0, map[health.Code]int{}
 	for _, a := range d.state.Announced {
 		size += warningSize(a.Warning)
 		counts[a.Code]++
 	}
-	recentHost := d.recentOutage(o.Now)
+	recentHost, before := d.recentOutage(o.Now), maps.Clone(d.state.Announced)
 	for _, key := range slices.Sorted(maps.Keys(current)) {
 		w := current[key]
 		earlier, announced := d.state.Announced[key]
 		if announced && w.Severity.Rank() >= earlier.Severity.Rank() {
 			continue
 		}
-		if !announced && d.explain(key, w, recentHost) || !d.isDue(key, w, o) {
+		if !announced && d.explain(key, w, recentHost, o.Now) || !d.isDue(key, w, o) {
+			continue
+		}
+		if collecting && (w.Severity != health.SeverityCritical || w.IsTenant()) {
 			continue
 		}
 		stored := shorten(w)
 		stored.Message, stored.NextStep = health.Truncate(w.Message, maxNameBytes), ""
-		overflow, overflows := d.state.Announced[overflowKey(w.Code)]
+		overflow, overflows := before[overflowKey(w.Code)]
 		switch {
 		case announced:
-		case overflows && !overflow.At.Equal(o.Now):
+		case overflows && (!w.Since.After(overflow.Since) || o.Now.Sub(overflow.At).Abs() < overflowInterval):
 			continue
 		case size >= maxAnnouncedBytes || counts[w.Code] >= maxAnnouncedPerCode:
 			key, stored = overflowKey(w.Code), health.Warning{Code: w.Code, Severity: w.Severity, Subject: overflowSubject, Message: "too many to track each"}
+			if stored.Since = d.state.Announced[key].Since; w.Since.After(stored.Since) { // Only a later one is news.
+				stored.Since = w.Since
+			}
 		default:
 			size += warningSize(stored)
 			counts[w.Code]++
@@ -270,17 +295,20 @@ func (d *Decider) recentOutage(now time.Time) (found string) {
 }
 
 // explain reports whether an outage explains w: that of its own host, of a host that it names, or else a recent one.
-func (d *Decider) explain(key string, w health.Warning, recentHost string) bool {
-	isConsequence := slices.Contains(consequences, w.Code)
+func (d *Decider) explain(key string, w health.Warning, recentHost string, now time.Time) bool {
+	canFollow := isConsequence(w.Code)
 	if w.Host != "" {
-		return isConsequence && d.outages[w.Host] != nil
+		return canFollow && d.outages[w.Host] != nil
+	}
+	if isWorkload(w.Code) { // It may have another cause, and a lost host does not say which workloads stay down. So it only waits.
+		return recentHost != "" && now.Sub(d.firstSeen[key]) < consequenceWindow
 	}
 	host := d.state.Explained[key]
-	if host == "" && (isConsequence || w.Code == health.BackupFailing) {
+	if host == "" && (canFollow || w.Code == health.BackupFailing) {
 		named := words(w.Message)
 		if i := slices.IndexFunc(named, func(word string) bool { return d.outages[word] != nil }); i >= 0 {
 			host = named[i]
-		} else if isConsequence {
+		} else if canFollow {
 			host = recentHost
 		}
 	}
@@ -301,18 +329,21 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 		return false
 	case isHostDown(w.Code):
 		hasNotStarted := starting && w.Since.Sub(o.ServingSince) < coldStartWindow
+		if w.Code == health.PeerUnreachable && slices.Contains(o.StartedPeers, w.Host) {
+			hasNotStarted = false
+		}
 		return !hasNotStarted && o.Now.Sub(d.outages[w.Host].lastPlanned) >= recoveryTime
-	case !slices.Contains(consequences, w.Code):
+	case !isConsequence(w.Code):
 		return true
-	case working: // Ceph warns of its flags from the first host of an upgrade to the last.
-		return w.Code != health.CephUnhealthy && age >= maxPlannedDelay
+	case working:
+		return age >= plannedDelay(w)
 	}
 	return !starting
 }
 
 // end records and returns the announced warnings that have ended.
-func (d *Decider) end(o Observation, current map[string]health.Warning) (ended []health.Warning) {
-	blind, present := blindSpots{hosts: map[string]bool{}}, map[string]bool{}
+func (d *Decider) end(o Observation, current map[string]health.Warning, collecting bool) (ended []health.Warning) {
+	blind, present := blindSpots{hosts: map[string]bool{}, codes: map[health.Code]bool{}}, map[string]bool{}
 	for key, w := range current {
 		blind.add(w)
 		_, announced := d.state.Announced[key]
@@ -320,7 +351,7 @@ func (d *Decider) end(o Observation, current map[string]health.Warning) (ended [
 			present[overflowKey(w.Code)] = true
 		}
 	}
-	for _, host := range o.Unchecked {
+	for _, host := range slices.Concat(o.Unchecked, o.NotReady) {
 		blind.hosts[host] = true
 	}
 	for host, outage := range d.outages {
@@ -330,7 +361,10 @@ func (d *Decider) end(o Observation, current map[string]health.Warning) (ended [
 	}
 	for _, key := range slices.Sorted(maps.Keys(d.state.Announced)) {
 		a := d.state.Announced[key]
-		hidden := blind.hide(a.Warning) || d.inherited[key] && o.Now.Sub(d.started) < warmUpTime
+		if blind.hosts[a.Host] && relayOf(a.Code) != health.RelayNever {
+			d.lastAway[key] = o.Now
+		}
+		hidden := blind.hide(a.Warning) || o.Now.Sub(d.lastAway[key]) < relayWarmUpTime || d.inherited[key] && o.Now.Sub(d.started) < warmUpTime
 		if isHostDown(a.Code) {
 			hidden = o.Work.SwitchedOff[a.Host] || slices.Contains(o.Unchecked, a.Host) && a.Code == health.PeerUnreachable
 		}
@@ -338,18 +372,16 @@ func (d *Decider) end(o Observation, current map[string]health.Warning) (ended [
 			delete(d.absentSince, key)
 			continue
 		}
-		if !o.Complete {
-			continue
-		}
 		if _, known := d.absentSince[key]; !known {
 			d.absentSince[key] = o.Now
 		}
-		if absent := o.Now.Sub(d.absentSince[key]); absent < endTime || a.Flapping && absent < flappingEndTime {
+		if absent := o.Now.Sub(d.absentSince[key]); !o.Complete || collecting || absent < endTime || a.Flapping && absent < flappingEndTime {
 			continue
 		}
 		delete(d.state.Announced, key)
 		delete(d.absentSince, key)
 		delete(d.inherited, key)
+		delete(d.lastAway, key)
 		if len(d.state.Ended) < maxRemembered {
 			d.state.Ended[key] = o.Now.UTC()
 		}

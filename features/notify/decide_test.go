@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -25,6 +26,8 @@ var (
 	filling   = health.New(health.VolumeFillingUp, "", "90%").WithSubject("shop/db")
 	full      = health.New(health.VolumeFull, "", "100%").WithSubject("shop/db")
 	expiring  = health.New(health.PeerCertificateExpiring, "h2", "it was not renewed")
+	raid      = health.New(health.RAIDDegraded, "h2", "md0 lacks a disk").WithSubject("md0")
+	conflict  = health.New(health.HostNetworkConflict, "h2", "a rule drops packets")
 )
 
 type failer interface {
@@ -64,7 +67,7 @@ func (s *site) failover() {
 func (s *site) run(d time.Duration, warnings ...health.Warning) {
 	s.Warnings = slices.Clone(warnings)
 	for i := range s.Warnings {
-		s.Warnings[i].Since = s.Now
+		s.Warnings[i].Since = cmp.Or(s.Warnings[i].Since, s.Now)
 	}
 	for end := s.Now.Add(d); s.Now.Before(end); {
 		s.Now = s.Now.Add(CheckInterval)
@@ -94,15 +97,17 @@ func TestDecide_DeadHostIsOneIncident(t *testing.T) {
 	s.run(10*time.Second, peerDown, nodeDown, fenced, ceph)
 	s.expect("began peer-unreachable")
 	s.run(10*time.Minute, peerDown, nodeDown, fenced, ceph, workload)
+	s.expect()
 	s.run(time.Hour, peerDown, nodeDown, fenced, ceph, workload)
+	s.expect("began workload-failing")
 	s.failover()
 	s.run(time.Hour, peerDown, nodeDown, fenced, ceph, workload, health.New(health.BackupFailing, "", "cannot reach h2: timeout"))
 	s.expect()
 	s.run(time.Minute, nodeDown, ceph, workload)
 	s.run(2*time.Minute, ceph, workload)
 	s.expect("ended peer-unreachable")
-	s.run(4*time.Minute, workload)
-	s.expect("began workload-failing")
+	s.run(4*time.Minute, ceph, workload)
+	s.expect("began ceph-unhealthy")
 }
 
 func TestDecide_DeadWorkerIsNoticedAfterItsConsequences(t *testing.T) {
@@ -127,7 +132,7 @@ func TestDecide_PlannedWork(t *testing.T) {
 	s.run(10*time.Minute, peerDown, nodeDown, ceph, workload)
 	s.expect()
 	s.run(time.Minute, peerDown, nodeDown, otherDown, backup)
-	s.expect("began backup-failing", "began node-not-ready")
+	s.expect("began node-not-ready backup-failing")
 	s.Work = PlannedWork{}
 	s.run(6*time.Minute, peerDown, otherDown, backup, health.New(health.UpgradeStopped, "", "timeout"))
 	s.expect("began upgrade-stopped", "began peer-unreachable")
@@ -171,6 +176,7 @@ func TestDecide_UnknownIsNoEnd(t *testing.T) {
 	unchecked := func(host string) []health.Warning {
 		return []health.Warning{health.New(health.StatusIncomplete, host, "cannot check")}
 	}
+	silenceRAID := func(s *site) { s.Silences = Silences{{Code: health.RAIDDegraded, Until: s.Now.Add(time.Hour)}} }
 	for name, c := range map[string]struct {
 		problem health.Warning
 		instead []health.Warning
@@ -178,7 +184,7 @@ func TestDecide_UnknownIsNoEnd(t *testing.T) {
 	}{
 		"failed check":     {problem: backup, instead: unchecked("")},
 		"silent host":      {problem: expiring, instead: unchecked("h2")},
-		"unmeasured PVC":   {problem: full, instead: unchecked("h2")},
+		"shortened list":   {problem: raid, instead: []health.Warning{health.New(health.RAIDDegraded, "", "1 more")}, blind: silenceRAID},
 		"silent Ceph":      {problem: ceph, instead: []health.Warning{health.New(health.CephHealthUnknown, "", "slow")}},
 		"unfinished round": {problem: backup, blind: func(s *site) { s.Complete = false }},
 		"unasked peer":     {problem: expiring, blind: func(s *site) { s.Unchecked = []string{"h2"} }},
@@ -308,4 +314,86 @@ func TestProperty_OneSummaryEachDay(t *testing.T) {
 		}
 		s.expect("summary", "summary", "summary")
 	})
+}
+
+func TestDecide_RelayedWarningsOutlastTheirHostsAbsence(t *testing.T) {
+	s := newSite(t)
+	s.run(time.Minute, raid, conflict)
+	s.expect("began raid-degraded host-network-conflict")
+	s.NotReady = []string{"h2"} // The autoscaler has switched it off, so it has no warning.
+	s.run(time.Hour)
+	s.NotReady = nil
+	s.run(time.Minute, raid, conflict) // The report from before the absence still counts.
+	s.run(9 * time.Minute)
+	s.run(10*time.Minute, raid, conflict)
+	s.expect()
+	s.run(time.Minute, conflict)
+	s.expect("ended raid-degraded")
+}
+
+func TestDecide_PlannedRebootDelaysNoHardwareWarning(t *testing.T) {
+	s := newSite(t)
+	s.Work = PlannedWork{Running: true, Restarting: map[string]bool{"h2": true}}
+	s.run(time.Minute, nodeDown)
+	s.run(8*time.Minute, raid, conflict)
+	s.expect("began raid-degraded")
+}
+
+func TestDecide_AbsentHostKeepsNoPVCWarningOpen(t *testing.T) {
+	s := newSite(t)
+	s.Work.SwitchedOff = map[string]bool{"h5": true}
+	s.run(time.Minute, full)
+	s.run(time.Minute)
+	s.expect("began volume-full", "ended volume-full")
+}
+
+func TestDecide_NewWarningAfterTooManyOfItsCode(t *testing.T) {
+	s := newSite(t)
+	var warnings []health.Warning
+	for i := range 2 * maxAnnouncedPerCode {
+		w := workload.WithSubject(fmt.Sprint(i))
+		w.Since = s.Now
+		warnings = append(warnings, w)
+	}
+	s.run(time.Hour, warnings...)
+	s.sent = nil
+	s.run(time.Hour, append(warnings, workload)...)
+	s.expect("began workload-failing")
+}
+
+func TestDecide_EndlessWorkHidesNoCephWarning(t *testing.T) {
+	s := newSite(t)
+	s.Work.Running = true
+	s.run(3*time.Hour, ceph, ceph.WithSubject("OSDMAP_FLAGS"))
+	s.expect("began ceph-unhealthy")
+}
+
+func TestDecide_ManyDifferentWarningsDoNotFlood(t *testing.T) {
+	s := newSite(t)
+	for i := range 60 {
+		s.run(time.Minute, full.WithSubject(fmt.Sprint(i)), full.WithSubject(fmt.Sprint(i+1)))
+	}
+	if limit := maxHourlyMessages + 1 + 2*int(time.Hour/batchInterval); len(s.sent) > limit {
+		t.Fatalf("got %d messages in an hour, want at most %d", len(s.sent), limit)
+	}
+	s.run(40*time.Second, nodeDown)
+	if _, announced := s.state.Announced[keyOf(nodeDown)]; !announced {
+		t.Error("got no message about a dead host, want one without a delay")
+	}
+}
+
+func TestDecide_PeerThatHasStartedGetsNoMoreTime(t *testing.T) {
+	s := newSite(t)
+	s.ServingSince, s.StartedPeers = s.Now, []string{"h2"}
+	s.run(40*time.Second, peerDown, otherDown)
+	s.expect("began peer-unreachable")
+}
+
+func TestDecide_GoneWarningAsksForAllChecks(t *testing.T) {
+	s := newSite(t)
+	s.run(5*time.Minute, backup)
+	s.Complete = false
+	if s.run(CheckInterval); !s.decider.Unsettled(s.Now) {
+		t.Error("got no request for all checks, want one that confirms the end")
+	}
 }

@@ -103,3 +103,20 @@ func TestWorkOf_ExcusesOnlyRunningWork(t *testing.T) {
 		t.Errorf("got %+v, want no work", work)
 	}
 }
+
+func TestEarliestServing_RestartOfOnePeerIsNoColdStart(t *testing.T) {
+	now := time.Now()
+	answers := map[string]ownWarnings{"silent": {}, "running": {ServingFor: time.Hour}}
+	if got, want := earliestServing(now.Add(-time.Minute), now, answers), now.Add(-time.Hour); !got.Equal(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestDetailedInterval_LimitsTheShareOfSlowChecks(t *testing.T) {
+	for _, took := range []time.Duration{time.Millisecond, time.Second, 20 * time.Second} {
+		urgent, idle := detailedInterval(took, true), detailedInterval(took, false)
+		if urgent < urgentShare*took || idle < max(urgent, idleInterval) || idle > maxDetailedInterval {
+			t.Errorf("checks of %v: got %v while a warning settles and else %v, want both within their limits", took, urgent, idle)
+		}
+	}
+}

@@ -15,13 +15,15 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/features/notify"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
-	// The detailed checks run every detailedInterval, unless they would then take more than one part in detailedShare of
-	// the time.
-	detailedInterval    = 18 * time.Second
-	detailedShare       = 20
+	// The detailed checks run every idleInterval, and in each round while a warning begins or ends. They take at most one
+	// part in idleShare or in urgentShare of the time, because they read all Secrets.
+	idleInterval        = 58 * time.Second
+	idleShare           = 100
+	urgentShare         = 5
 	maxDetailedInterval = 3 * time.Minute
 	peerTimeout         = 4 * time.Second
 	operationsTimeout   = 2 * time.Second
@@ -58,7 +60,9 @@ func (n *notifier) ownWarnings(ctx context.Context) (ownWarnings, error) {
 func (n *notifier) lastOwnWarnings() ownWarnings {
 	now := time.Now()
 	own := ownWarnings{Complete: n.checked.Load(), ServingFor: now.Sub(n.servingSinceOr(now))}
-	own.Warnings = slices.DeleteFunc(health.Problems(n.Health.Active()), func(w health.Warning) bool { return w.Host != n.Identity.Name })
+	own.Warnings = slices.DeleteFunc(health.Problems(n.Health.Active()), func(w health.Warning) bool {
+		return w.Host != n.Identity.Name || w.Relayed || w.Code == health.NodeNotReady // The leader's own copies are newer.
+	})
 	return own
 }
 
@@ -77,6 +81,8 @@ func (n *notifier) askPeers(ctx context.Context) map[string]ownWarnings {
 			answer, err := hostapi.Call(ctx, hostapi.Endpoint{Client: n.Hosts.Peers, URL: m.APIURLs[0]}, ownWarningsRoute, hostapi.None{})
 			if err != nil { // A peer of 0.2.0 lacks the route, and has nothing to add.
 				answer = ownWarnings{Complete: errors.Is(err, hostapi.ErrUnsupported)}
+			} else {
+				n.addStartedPeer(m.Name)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -90,23 +96,37 @@ func (n *notifier) askPeers(ctx context.Context) map[string]ownWarnings {
 // observer collects the leader's observations.
 type observer struct {
 	*notifier
-	nextDetailed time.Time
+	// lastDetailed is when the detailed checks last began, and the other peers were asked.
+	lastDetailed time.Time
+	detailedTook time.Duration
 	answers      map[string]ownWarnings
+}
+
+// detailedInterval returns the least time between the starts of two runs of the detailed checks.
+func detailedInterval(took time.Duration, urgent bool) time.Duration {
+	if urgent {
+		return urgentShare * took
+	}
+	return min(max(idleInterval, idleShare*took), maxDetailedInterval)
 }
 
 func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation {
 	result := notify.Observation{Now: time.Now(), Site: o.site(), ServingSince: o.servingSinceOr(time.Now())}
-	detailed := urgent || !result.Now.Before(o.nextDetailed)
+	detailed := result.Now.Sub(o.lastDetailed) >= detailedInterval(o.detailedTook, urgent)
 	var asking sync.WaitGroup
 	if detailed {
 		asking.Go(func() { o.answers = o.askPeers(ctx) })
 	}
 	result.Warnings, result.Complete = o.check(ctx, detailed)
 	if detailed {
-		o.nextDetailed = result.Now.Add(min(max(detailedInterval, detailedShare*time.Since(result.Now)), maxDetailedInterval))
+		o.lastDetailed, o.detailedTook = result.Now, time.Since(result.Now)
 	}
 	asking.Wait()
 	hostOf := o.hostNames()
+	result.ServingSince = earliestServing(result.ServingSince, o.lastDetailed, o.answers)
+	for _, name := range o.startedPeerNames() {
+		result.StartedPeers = append(result.StartedPeers, hostOf(name))
+	}
 	for name, answer := range o.answers {
 		if result.Warnings = append(result.Warnings, answer.Warnings...); !answer.Complete {
 			result.Unchecked = append(result.Unchecked, hostOf(name))
@@ -115,8 +135,23 @@ func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation 
 	for i, w := range result.Warnings {
 		result.Warnings[i].Host = hostOf(w.Host)
 	}
+	for _, node := range o.API.CachedNodes() {
+		if !kubenode.IsReady(node) {
+			result.NotReady = append(result.NotReady, node.Name)
+		}
+	}
 	result.Work, result.Silences = o.plannedWork(ctx, hostOf), o.silencesOrNone()
 	return result
+}
+
+// earliestServing keeps the restart of only this peer from counting as a cold start of the site.
+func earliestServing(own, answered time.Time, answers map[string]ownWarnings) time.Time {
+	for _, answer := range answers {
+		if since := answered.Add(-answer.ServingFor); since.Before(own) {
+			own = since
+		}
+	}
+	return own
 }
 
 // hostNames returns a function that gives a peer the name of the node on its host. It keeps all other names.
