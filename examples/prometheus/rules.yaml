@@ -349,6 +349,34 @@ groups:
     annotations:
       summary: "A peer cannot use the LDAP directory, so nobody can log in there."
       description: "Run `controld login` on that peer, and correct the directory or the setting `ldap`. Existing logins and kubeconfigs still work. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodDiskErrors
+    expr: max by (code, node) (tripod_health_warnings{code="disk-errors"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A disk has uncorrectable errors, or has stopped answering."
+      description: "Check that its data has a backup or another copy, and replace the disk soon. `smartctl -x DEVICE` on that node shows the details. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodDiskHealthFailed
+    expr: max by (code, node) (tripod_health_warnings{code="disk-health-failed"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A disk reports that it is failing."
+      description: "Check that its data has a backup or another copy, and replace the disk now. `smartctl -x DEVICE` on that node shows the details. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodDiskTemperature
+    expr: max by (code, node) (tripod_health_warnings{code="disk-temperature"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "An NVMe disk is too hot or too cold."
+      description: "Check the host's fans and airflow, and the temperature of the room. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodDiskWorn
+    expr: max by (code, node) (tripod_health_warnings{code="disk-worn"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "An SSD has used most of its rated endurance."
+      description: "Order a new SSD, and replace this one. SSDs that mirror each other wear out at the same time. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodDNSSettingsNotApplied
     expr: max by (code, node) (tripod_health_warnings{code="dns-settings-not-applied"}) > 0
     for: 15m
@@ -419,6 +447,27 @@ groups:
     annotations:
       summary: "A node cannot announce a LoadBalancer address."
       description: "Check that the node has a working interface in the network of the address pool. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodLogForwardingFailing
+    expr: max by (code, node) (tripod_health_warnings{code="log-forwarding-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node cannot forward container logs to the syslog server."
+      description: "Check that the server in `containerLogSyslog` runs, and that the node reaches it. The node then sends the lines that its log files still have. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodMemoryCorrectedErrors
+    expr: max by (code, node) (tripod_health_warnings{code="memory-corrected-errors"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node's memory often needs correction by ECC."
+      description: "Replace the memory module at the next maintenance. `journalctl -k --grep EDAC` and the BMC's event log identify it. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodMemoryUncorrectedErrors
+    expr: max by (code, node) (tripod_health_warnings{code="memory-uncorrected-errors"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node's memory has errors that ECC could not correct."
+      description: "Drain the node, and replace the memory module. `journalctl -k --grep EDAC` and the BMC's event log identify it. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodNetworkPoliciesFailing
     expr: max by (code, node) (tripod_health_warnings{code="network-policies-failing"}) > 0
     for: 5m
@@ -510,6 +559,13 @@ groups:
     annotations:
       summary: "No peer can connect to a node."
       description: "Allow connections from the peers to the node's kubelet API, TCP 10250 by default. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNotificationsFailing
+    expr: max by (code, node) (tripod_health_warnings{code="notifications-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Notifications cannot be delivered."
+      description: "Run `controld notify test`, and correct the server or its setting. `controld notify` lists the waiting messages. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodObjectsRefused
     expr: max by (code, node) (tripod_health_warnings{code="objects-refused"}) > 0
     for: 5m
@@ -636,6 +692,41 @@ groups:
     annotations:
       summary: "Power control of a host does not work."
       description: "Check the BMC's address and credentials in the host's Machine object. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodRAIDDegraded
+    expr: max by (code, node) (tripod_health_warnings{code="raid-degraded"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A software RAID array lacks a disk."
+      description: "Replace the failed or missing disk, and add the new one with `mdadm ARRAY --add DEVICE` on that node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodRAIDFailed
+    expr: max by (code, node) (tripod_health_warnings{code="raid-failed"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A software RAID array has failed."
+      description: "Check the cables and `journalctl -k` on that node, and do not create the array again, because that can destroy its data. If the disks are lost, restore from a backup. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodRAIDInactive
+    expr: max by (code, node) (tripod_health_warnings{code="raid-inactive"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A software RAID array has not started."
+      description: "Run `mdadm --detail ARRAY` on that node, and reconnect the missing disks. If the array is left from an earlier use of the disks, run `mdadm --stop ARRAY`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodRAIDMemberFailed
+    expr: max by (code, node) (tripod_health_warnings{code="raid-member-failed"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A complete software RAID array has a failed disk."
+      description: "Run `mdadm ARRAY --remove failed` on that node, replace the disk, and add the new one as a spare. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodRAIDRebuilding
+    expr: max by (code, node) (tripod_health_warnings{code="raid-rebuilding"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A software RAID array is rebuilding."
+      description: "Remove none of its working disks until the rebuild has ended. `cat /proc/mdstat` on that node shows the time left. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodReaddressFailing
     expr: max by (code, node) (tripod_health_warnings{code="readdress-failing"}) > 0
     for: 15m
@@ -762,6 +853,13 @@ groups:
     annotations:
       summary: "A storage pool has a problem."
       description: "Check that the pool's disk is present and has free space. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodStoragePoolFillingUp
+    expr: max by (code, node) (tripod_health_warnings{code="storage-pool-filling-up"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A storage pool is running out of space."
+      description: "Delete PVCs or snapshots that are no longer needed, or give the pool more disk space. `noded status` on that node shows the pool. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodTimeNotSynchronized
     expr: max by (code, node) (tripod_health_warnings{code="time-not-synchronized"}) > 0
     for: 15m
@@ -790,6 +888,20 @@ groups:
     annotations:
       summary: "The interface of the virtual IP has no link."
       description: "Check that interface's cable and switch port. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodVolumeFillingUp
+    expr: max by (code, node) (tripod_health_warnings{code="volume-filling-up"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A PVC is running out of space."
+      description: "Delete files in the volume, or expand the PVC. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodVolumeFull
+    expr: max by (code, node) (tripod_health_warnings{code="volume-full"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A PVC is full."
+      description: "Delete files in the volume, or expand the PVC. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodVolumeMissing
     expr: max by (code, node) (tripod_health_warnings{code="volume-missing"}) > 0
     for: 5m
@@ -818,3 +930,10 @@ groups:
     annotations:
       summary: "A node cannot release a volume."
       description: "Check what still uses the volume on that node, and read the CSI driver's log. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodWorkloadFailing
+    expr: max by (code, node) (tripod_health_warnings{code="workload-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A workload stays unavailable or keeps crashing."
+      description: "Run `kubectl tripod why KIND NAMESPACE/NAME`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
