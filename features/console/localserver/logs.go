@@ -62,7 +62,7 @@ func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 		if err != nil && !failing && statusCode(err) != http.StatusTooManyRequests {
 			lines, failing = []consoleapi.LogLine{{Notice: "New lines cannot be read at the moment. " + FailureOf(err).Message}}, true
 		} else if err == nil && failing {
-			lines, failing = append([]consoleapi.LogLine{{Notice: "New lines can be read again. Reload the page if that took more than ten minutes."}}, lines...), false
+			lines, failing = append([]consoleapi.LogLine{{Notice: "New lines can be read again."}}, lines...), false
 		}
 	}
 }
@@ -81,6 +81,8 @@ func writeLines(w http.ResponseWriter, lines []consoleapi.LogLine) error {
 type logReader struct {
 	peer  hostapi.Target
 	query podlogsapi.Query
+	// ticket comes from the last search that the audit log has recorded.
+	ticket string
 	// streams has the newest record of each stream that was returned.
 	streams map[logStream]podlogsapi.Record
 	// newest is the time of the newest record, and newestAtWideSearch what it was after the last search of all nodes.
@@ -115,11 +117,7 @@ func (l *logReader) next(ctx context.Context) ([]consoleapi.LogLine, error) {
 	defer cancel()
 	var records []podlogsapi.Record
 	repeated := false
-	search := podlogsapi.Follow
-	if isFirst {
-		search = podlogsapi.Search
-	}
-	summary, err := search(ctx, l.peer, q, func(r podlogsapi.Record) error {
+	summary, err := l.search(ctx, q, func(r podlogsapi.Record) error {
 		if last, seen := l.streams[streamOf(r)]; seen && !r.Time.After(last.Time) {
 			repeated = true
 		} else {
@@ -154,6 +152,19 @@ func (l *logReader) next(ctx context.Context) ([]consoleapi.LogLine, error) {
 		}
 	}
 	return append(lines, l.newlyMissing(summary.Missing, isWide)...), nil
+}
+
+// search polls while the peer accepts its ticket, and otherwise makes a search that the audit log records.
+func (l *logReader) search(ctx context.Context, q podlogsapi.Query, each func(podlogsapi.Record) error) (podlogsapi.Summary, error) {
+	if poll := q; l.ticket != "" {
+		poll.Ticket = l.ticket
+		if summary, err := podlogsapi.Follow(ctx, l.peer, poll, each); statusCode(err) != http.StatusPreconditionRequired {
+			return summary, err
+		}
+	}
+	summary, err := podlogsapi.Search(ctx, l.peer, q, each)
+	l.ticket = summary.Ticket
+	return summary, err
 }
 
 // pause is the time between two polls. It keeps the peer's requests to nodes at about ten a second.

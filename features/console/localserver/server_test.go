@@ -171,3 +171,45 @@ func TestLogReader_ReturnsEachLineOnce(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestLogReader_SearchesOnlyWhenItsTicketIsRefused(t *testing.T) {
+	tickets, began := podlogsapi.NewTickets(), time.Now()
+	var minutes, searches atomic.Int64
+	peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		q, err := podlogsapi.SearchRoute.Decode(r)
+		now, summary := began.Add(time.Duration(minutes.Load())*time.Minute), podlogsapi.Summary{}
+		if r.URL.Path == podlogsapi.SearchRoute.Path {
+			searches.Add(1)
+			summary.Ticket = tickets.Issue("ann", "uid", q, now)
+		} else if err != nil || !tickets.Accepts("ann", "uid", q, now) {
+			w.WriteHeader(http.StatusPreconditionRequired)
+			return
+		}
+		if err := podlogsapi.WriteAnswer(w, []*podlogsapi.Record{{Time: now, Node: "n1", Text: "new"}}, summary); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer peer.Close()
+	reader := newLogReader(hostapi.Endpoint{Client: peer.Client(), URL: peer.URL}, podlogsapi.Query{Namespace: "shop"})
+	for ; minutes.Load() < 25; minutes.Add(1) {
+		if lines, err := reader.next(t.Context()); err != nil || len(lines) == 0 {
+			t.Fatalf("got %v and the error %v, want a new line", lines, err)
+		}
+	}
+	if got := searches.Load(); got != 3 {
+		t.Errorf("got %d searches in 25 minutes, want 3", got)
+	}
+
+	q := podlogsapi.Query{Kind: "pod", Name: "web"}
+	q.Ticket = tickets.Issue("ann", "uid", q, began)
+	for name, accepted := range map[string]bool{
+		"another user":      tickets.Accepts("bob", "uid", q, began),
+		"another namespace": tickets.Accepts("ann", "other", q, began),
+		"another pod":       tickets.Accepts("ann", "uid", podlogsapi.Query{Kind: "pod", Name: "db", Ticket: q.Ticket}, began),
+		"another peer":      podlogsapi.NewTickets().Accepts("ann", "uid", q, began),
+	} {
+		if accepted {
+			t.Errorf("the ticket was accepted for %s", name)
+		}
+	}
+}

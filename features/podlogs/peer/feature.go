@@ -25,6 +25,7 @@ type server struct {
 
 	slots     podlogs.Slots
 	nodeCalls *rate.Limiter
+	tickets   podlogsapi.Tickets
 }
 
 // Feature serves the routes on every peer.
@@ -34,7 +35,7 @@ func Feature(p *feature.Peer) feature.Feature {
 
 func newServer(client func() (kubernetes.Interface, error), local *store.Store, nodes func() ([]*corev1.Node, bool), target hostclient.TargetFunc) *server {
 	return &server{
-		client: client, store: local, nodes: nodes, target: target,
+		client: client, store: local, nodes: nodes, target: target, tickets: podlogsapi.NewTickets(),
 		slots: podlogs.Slots{Total: 8, PerNamespace: 2}, nodeCalls: rate.NewLimiter(nodeCallsPerSecond, 2*nodeCallsPerSecond),
 	}
 }

@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apiserver/pkg/audit"
+	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/tripod-cluster/tripod/controlplane/useraccess"
 	"github.com/tripod-cluster/tripod/features/podlogs"
@@ -30,12 +31,24 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 		route.Errors.Write(w, err)
 		return
 	}
-	if r.URL.Path == podlogsapi.FollowRoute.Path {
-		q.Since = max(q.Since, time.Now().Add(-podlogsapi.FollowWindow).UnixNano())
-	}
-	namespaceUID, err := s.authorize(ctx, q)
+	caller, err := useraccess.Caller(ctx)
 	if err != nil {
 		route.Errors.Write(w, err)
+		return
+	}
+	namespaceUID, err := s.authorize(ctx, caller, q)
+	if err != nil {
+		route.Errors.Write(w, err)
+		return
+	}
+	ticket, now := "", time.Now()
+	switch {
+	case r.URL.Path == podlogsapi.SearchRoute.Path:
+		ticket = s.tickets.Issue(caller.GetName(), string(namespaceUID), q, now)
+	case s.tickets.Accepts(caller.GetName(), string(namespaceUID), q, now):
+		q.Since = max(q.Since, now.Add(-podlogsapi.FollowWindow).UnixNano())
+	default:
+		route.Errors.Write(w, hostapi.WithStatus(http.StatusPreconditionRequired, errors.New("the poll has no current ticket: get one from "+route.Path)))
 		return
 	}
 	// A waiting request would occupy a seat of priority and fairness.
@@ -49,7 +62,7 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 		route.Errors.Write(w, err)
 		return
 	}
-	m := &merge{server: s, query: q, namespaceUID: namespaceUID, page: podlogs.NewPage(q), summary: podlogsapi.Summary{Began: time.Now().UTC(), Missing: unknown}}
+	m := &merge{server: s, query: q, namespaceUID: namespaceUID, page: podlogs.NewPage(q), summary: podlogsapi.Summary{Began: time.Now().UTC(), Missing: unknown, Ticket: ticket}}
 	m.askAll(ctx, hosts)
 	records := m.page.Finish(&m.summary)
 	w.Header().Set("Content-Type", "application/x-ndjson")
@@ -57,11 +70,7 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 }
 
 // authorize returns the UID of the namespace whose logs the user may read. A refusal does not reveal what exists.
-func (s *server) authorize(ctx context.Context, q podlogsapi.Query) (types.UID, error) {
-	caller, err := useraccess.Caller(ctx)
-	if err != nil {
-		return "", err
-	}
+func (s *server) authorize(ctx context.Context, caller user.Info, q podlogsapi.Query) (types.UID, error) {
 	if err := q.Validate(); err != nil {
 		return "", hostapi.WithStatus(http.StatusBadRequest, err)
 	}

@@ -206,3 +206,22 @@ func TestIdentify_ConfirmsOnlyTheNodesPodsOfTheCurrentNamespace(t *testing.T) {
 		t.Errorf("got %v and the error %v, want %v", got, err, want)
 	}
 }
+
+func TestFollow_NeedsTheTicketOfASearch(t *testing.T) {
+	s, q := newTestServer(t, map[string]mockHost{"a": answering()}), podlogsapi.Query{Namespace: "shop"}
+	follow := func() (podlogsapi.Summary, error) {
+		return podlogsapi.Follow(request.WithUser(t.Context(), member), mockHost(s.serveSearch), q, func(podlogsapi.Record) error { return nil })
+	}
+	_, err := follow()
+	if status, ok := errors.AsType[*hostapi.StatusError](err); !ok || status.Code != http.StatusPreconditionRequired {
+		t.Errorf("got %v without a ticket, want status 428", err)
+	}
+	_, searched, err := searchAs(t, s, member, q)
+	if err != nil {
+		t.Fatal(err)
+	}
+	q.Ticket = searched.Ticket
+	if polled, err := follow(); err != nil || polled.Ticket != "" {
+		t.Errorf("got %+v and the error %v, want an answer without a new ticket", polled, err)
+	}
+}

@@ -66,6 +66,8 @@ type Summary struct {
 	Next int64 `json:"next,omitempty,string"`
 	// Missing lists the nodes whose logs the answer lacks, wholly or in part.
 	Missing []MissingNode `json:"missing,omitempty"`
+	// Ticket allows polls of FollowRoute on the same peer. Only SearchRoute sets it.
+	Ticket string `json:"ticket,omitempty"`
 }
 
 // MissingNode is a node that did not answer completely.
@@ -86,7 +88,7 @@ func Search(ctx context.Context, peer hostapi.Target, q Query, each func(Record)
 	return call(ctx, peer, SearchRoute, q, each)
 }
 
-// Follow is like Search, for FollowRoute.
+// Follow is like Search, for FollowRoute. Status 428 means that the caller must get a new ticket from Search.
 func Follow(ctx context.Context, peer hostapi.Target, q Query, each func(Record) error) (Summary, error) {
 	return call(ctx, peer, FollowRoute, q, each)
 }

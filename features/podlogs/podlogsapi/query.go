@@ -44,6 +44,8 @@ type Query struct {
 	From int64 `query:"from" json:"from,omitempty"`
 	// Nodes, if it is set, names the only nodes to ask. It makes polling cheap in a large cluster.
 	Nodes []string `query:"node" json:"node,omitempty"`
+	// Ticket is the Summary.Ticket of an earlier search. FollowRoute requires it.
+	Ticket string `query:"ticket" json:"-"`
 }
 
 // Validate returns an error that a user can act on.

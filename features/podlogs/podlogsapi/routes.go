@@ -20,8 +20,8 @@ var SearchRoute = hostapi.Define[Query, hostapi.Raw](hostapi.Spec{
 // FollowWindow is how far FollowRoute looks back.
 const FollowWindow = 10 * time.Minute
 
-// FollowRoute is SearchRoute for a poller, and returns only the records of the last FollowWindow. The default audit policy
-// omits it, as it omits `kubectl logs`. Call it with Follow.
+// FollowRoute is SearchRoute for a poller, and returns only the records of the last FollowWindow. The built-in audit
+// policies omit it, so it requires the ticket of a search, which they record. Call it with Follow.
 var FollowRoute = hostapi.Define[Query, hostapi.Raw](hostapi.Spec{
 	Method: "GET", Path: "/tripod/v1/recent-pod-logs", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized,
 })

@@ -76,7 +76,7 @@ var apiRoutes = map[string][]Route{
 		{"GET /tripod/v1/namespaced-why", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/tripod/v1/namespaced-why?kind=pod&namespace=shop&name=web"},
 		{"GET /tripod/v1/namespaced-why", admin(404), "/tripod/v1/namespaced-why?kind=pod&namespace=kube-system&name=missing"},
 		{"/tripod/v1/why", admin(200), "/tripod/v1/why?kind=pod&namespace=shop&name=web"},
-		{"GET /tripod/v1/recent-pod-logs", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/tripod/v1/recent-pod-logs?namespace=shop"},
+		{"GET /tripod/v1/recent-pod-logs", Statuses{401, 403, 428, 403, 403, 401, 403, 428}, "/tripod/v1/recent-pod-logs?namespace=shop"},
 		{"GET /tripod/v1/pod-logs", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/tripod/v1/pod-logs?namespace=shop"},
 		{"/v2/", pullers(404), "/v2/x/manifests/1"},
 		{"/v2/", pullers(404), "/v2/x/tags/list"},
