@@ -25,8 +25,9 @@
 //
 // An answer whose status is not 200 is a [Failure]. The script then keeps the last data, marks it as stale since the
 // last good answer, and does not show the verdict. It does the same if a request fails or takes more than three
-// seconds. A part that is refreshed less often has a field Checked. What could not be read is listed in Page.Gaps, and what the
-// user may not read in Page.Denied; both come with status 200.
+// seconds. A peer without a quorum still answers, and sets Page.Outdated. A part that is refreshed less often has a field
+// Checked. What could not be read is listed in Page.Gaps, and what the user may not read in Page.Denied; both come with
+// status 200.
 //
 // # The static report
 //

@@ -39,6 +39,8 @@ type Page struct {
 	User string `json:"user,omitempty"`
 	// Site is nil for a team member, who sees only some namespaces.
 	Site *Site `json:"site,omitempty"`
+	// Outdated is set if the peer that has answered is not serving. The page then has what that peer knew last.
+	Outdated *Outdated `json:"outdated,omitempty"`
 	// Gaps has a sentence for each part that could not be collected.
 	Gaps   []string `json:"gaps,omitempty" text:"entry"`
 	Denied []Denial `json:"denied,omitempty"`
@@ -59,6 +61,13 @@ type Site struct {
 	Peer    string `json:"peer"`
 	Cluster string `json:"cluster"`
 	Release string `json:"release"`
+}
+
+// Outdated says why the data of a page is not current.
+type Outdated struct {
+	// Since is when the peer noticed it, so the data can be older. It is zero if that is not known.
+	Since   time.Time `json:"since,omitzero"`
+	Message string    `json:"message" text:"constant"`
 }
 
 // Denial describes a missing right.

@@ -113,7 +113,7 @@ func (m *mockConsole) servePage(w http.ResponseWriter, r *http.Request) {
 func selectView(site api.Page, view api.View) api.Page {
 	summary := site.Summary
 	answer := api.Page{
-		Time: site.Time, User: site.User, Site: site.Site, Gaps: site.Gaps, Denied: site.Denied,
+		Time: site.Time, User: site.User, Site: site.Site, Outdated: site.Outdated, Gaps: site.Gaps, Denied: site.Denied,
 		Summary: api.Summary{Verdict: summary.Verdict, Headline: summary.Headline, First: summary.First, Problems: summary.Problems},
 	}
 	switch view {

@@ -106,7 +106,7 @@ func checkLostQuorum(b tab) {
 		s.site.Time = siteTime.Add(5 * time.Minute)
 		s.site.Summary.Verdict, s.site.Summary.Headline = api.LevelCritical, "Something needs attention now"
 		addWarning(&s.site, health.QuorumLost, &api.Host{}, "no leader is known")
-		s.site.Summary.First.Since = time.Time{}
+		s.site.Outdated = &api.Outdated{Message: "The peers have no quorum."}
 	})
 	b.AwaitText("#stale", "Stale data", "5 minutes ago", "no quorum")
 	b.WantText("#verdict", "needs attention now", "no leader is known")
@@ -117,9 +117,10 @@ func checkLostQuorum(b tab) {
 
 	mock = b.openConsole(teamSite())
 	mock.update(func(s *mockState) {
-		s.site.Time, s.site.Gaps = siteTime.Add(3*time.Minute), []string{"The control plane is not serving, so this page may be outdated."}
+		s.site.Time = siteTime.Add(5 * time.Minute)
+		s.site.Outdated = &api.Outdated{Since: siteTime.Add(2 * time.Minute), Message: "The control plane is not serving."}
 	})
-	b.AwaitText("#stale", "3 minutes ago", "not serving")
+	b.AwaitText("#stale", "3 minutes ago", "or earlier", "not serving")
 	b.Want("/No problems|All well/.test($('#app').textContent)", false)
 }
 

@@ -42,7 +42,7 @@ type builder struct {
 	// user is nil in a report.
 	user  user.Info
 	query consoleapi.Query
-	// state is the peer's status. Nothing from it is shown to a team member, except whether the peer is ready.
+	// state is the peer's status. Nothing from it is shown to a team member, except since when it is not serving.
 	state peer.Status
 
 	mu   sync.Mutex // It guards page.Gaps and page.Denied.
@@ -53,7 +53,7 @@ type section = func(context.Context)
 
 // build runs the sections, and then gives the verdict, which depends on what they could not read.
 func (b *builder) build(ctx context.Context, sections ...section) consoleapi.Page {
-	b.page.Time = time.Now().UTC()
+	b.page.Time, b.page.Outdated = time.Now().UTC(), b.outdated()
 	warnings := b.state.Health
 	var running sync.WaitGroup
 	if b.site {

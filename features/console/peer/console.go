@@ -71,7 +71,7 @@ func (s *server) answer(ctx context.Context, q consoleapi.Query) (consoleapi.Ans
 	if page.Version == q.Known {
 		page = consoleapi.Page{Version: page.Version, Time: page.Time, Unchanged: true}
 	}
-	return consoleapi.Answer{Page: page, Ready: status.value.Ready, Servers: s.apiURLs()}, nil
+	return consoleapi.Answer{Page: page, Ready: isCurrent(status.value), Servers: s.apiURLs()}, nil
 }
 
 func (s *server) rightsOf(ctx context.Context, caller user.Info) (rights, error) {

@@ -204,3 +204,17 @@ func TestKeepWorst_KeepsProblemsAndOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestAnswer_SaysSinceWhenItIsOutdated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		console := site.serve()
+		wantContains(t, encode(t, ask(t, console, "viewer", overview)), map[string]bool{"outdated": false})
+		site.warn(health.PeerAddressMissing, "It comes first.")
+		site.status.Leader, site.status.Health = "", append(site.status.Health, health.Warning{Code: health.QuorumLost, Since: time.Unix(60, 0)})
+		nextPoll()
+		for name, message := range map[string]string{"viewer": "The peers have no quorum", "ann": "The control plane is not serving"} {
+			wantContains(t, encode(t, ask(t, console, name, overview)), map[string]bool{`"outdated":{"since":"1970-01-01T00:01:00Z","message":"` + message: true})
+		}
+	})
+}

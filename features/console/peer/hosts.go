@@ -51,7 +51,7 @@ func (b *builder) addHosts(ctx context.Context) {
 		return cmp.Or(cmp.Compare(x.Rack, y.Rack), cmp.Compare(x.Name, y.Name))
 	})
 	hosts.Nodes, hosts.More = keepWorst(hosts.Nodes, maxNodes, func(h consoleapi.Host) consoleapi.Level { return h.Level })
-	if b.Risks != nil && b.state.Ready {
+	if b.Risks != nil && isCurrent(b.state) {
 		// As in the status, a missing prediction is no gap: it is only advice, and takes a while in a large site.
 		if risks := b.risks.get(ctx, none{}); risks.err == nil {
 			checked := risks.checked.Add(-time.Duration(risks.value.AgeSeconds) * time.Second)
@@ -160,7 +160,7 @@ func (b *builder) latestUsage(ctx context.Context) usage.Snapshot {
 
 func (b *builder) nodeRow(node *corev1.Node, facts nodeFacts) consoleapi.Host {
 	row := consoleapi.Host{Name: node.Name, Cordoned: node.Spec.Unschedulable, Rack: cmp.Or(node.Labels[rackLabel], node.Labels[corev1.LabelTopologyZone])}
-	if row.State, row.Level = nodeState(node); row.Level == consoleapi.LevelOK && (!b.state.Ready || facts.unconfirmed[node.Name]) {
+	if row.State, row.Level = nodeState(node); row.Level == consoleapi.LevelOK && (!isCurrent(b.state) || facts.unconfirmed[node.Name]) {
 		row.State, row.Level = "Last seen Ready", consoleapi.LevelInfo
 	}
 	for _, address := range node.Status.Addresses {

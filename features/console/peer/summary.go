@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
 )
@@ -14,6 +15,30 @@ const maxWarningsPerGroup = 200
 
 // causes are the problems that bring others with them, with the most fundamental first.
 var causes = []health.Code{health.PeerAddressMissing, health.QuorumLost, health.PeerUnreachable, health.NodeNotReady}
+
+func isCurrent(s peer.Status) bool { return s.Ready && s.Leader != "" }
+
+// outdated returns nil if the peer's data is current.
+func (b *builder) outdated() *consoleapi.Outdated {
+	if isCurrent(b.state) {
+		return nil
+	}
+	o := &consoleapi.Outdated{Message: "The peer that provided this data is not serving. Hosts and workloads may have failed since then."}
+	for _, w := range b.state.Health {
+		noQuorum := w.Code == health.QuorumLost && w.Host == "" // With a host, it is only that host's view.
+		if noQuorum {
+			o.Message = "The peers have no quorum, so nothing new is recorded. Hosts and workloads may have failed since then."
+		}
+		notServing := w.Code == health.PeerNotServing && w.Host == b.state.Name
+		if (noQuorum || notServing) && !w.Since.IsZero() && (o.Since.IsZero() || w.Since.Before(o.Since)) {
+			o.Since = w.Since
+		}
+	}
+	if !b.site {
+		o.Message = "The control plane is not serving, so your workloads may have failed since then. Tell an administrator if that lasts."
+	}
+	return o
+}
 
 // summarize gives the verdict. It is never "ok" if something could not be read.
 func (b *builder) summarize(warnings []health.Warning) {
@@ -35,7 +60,7 @@ func (b *builder) summarize(warnings []health.Warning) {
 	case len(problems) > 0:
 		s.First = new(warningOf(problems[0]))
 		fallthrough
-	case len(b.page.Gaps) > 0, !b.state.Ready, slices.ContainsFunc(warnings, func(w health.Warning) bool { return w.Code == health.StatusIncomplete }):
+	case len(b.page.Gaps) > 0, b.page.Outdated != nil, slices.ContainsFunc(warnings, func(w health.Warning) bool { return w.Code == health.StatusIncomplete }):
 		s.Verdict, s.Headline = consoleapi.LevelUnknown, "Not everything could be checked"
 	case b.site:
 		s.Verdict, s.Headline = consoleapi.LevelOK, "No problems found"
@@ -91,9 +116,6 @@ var memberTitles = map[health.Code]string{memberWorkload: "A workload is not wel
 
 // memberWarnings derives warnings from the objects that a team member may list. The site's own warnings can quote anything.
 func (b *builder) memberWarnings(ctx context.Context) (warnings []health.Warning) {
-	if !b.state.Ready {
-		b.addGap("The control plane is not serving, so this page may be outdated. Tell an administrator if that lasts.")
-	}
 	add := func(code health.Code, level consoleapi.Level, subject, message, nextStep string) {
 		if isProblem(level) {
 			warnings = append(warnings, health.Warning{Code: code, Severity: health.Severity(level), Subject: subject, Message: message, NextStep: nextStep})

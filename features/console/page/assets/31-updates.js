@@ -23,13 +23,7 @@ const answers = new Map();
 let lastAnswer = null;
 let lastFailure = null;
 let updates = null;
-let lastSeenQuorum = null;
-
-// A peer without a quorum still answers, with what it knew last. A warning with a host is only that host's view. A team
-// member gets none of the site's warnings, but a gap.
-function lacksQuorum({site, summary, gaps = []}) {
-  return site ? summary?.first?.code === 'quorum-lost' && !summary.first.host : gaps.some(gap => gap.startsWith('The control plane is not serving'));
-}
+let lastCurrentTime = null;
 
 // The monotonic clock stops while some machines sleep, and the wall clock can be set back.
 const clocks = () => [performance.now(), Date.now()];
@@ -50,7 +44,7 @@ async function load(query, signal) {
   // The command may have been restarted with another kubeconfig.
   const viewer = page => `${page.user} ${page.site?.cluster}`;
   if (lastAnswer && viewer(lastAnswer.page) !== viewer(answer.page)) answers.clear();
-  if (!lacksQuorum(answer.page)) lastSeenQuorum = answer.page.time;
+  if (!answer.page.outdated) lastCurrentTime = answer.page.time;
   answers.delete(key);
   answers.set(key, answer);
   if (answers.size > MAX_ANSWERS) answers.delete(answers.keys().next().value);
@@ -117,22 +111,25 @@ function withExtras({page, extras = []}) {
   return Object.assign({...page, gaps}, ...extras.map(extra => extra.sections));
 }
 
-function withoutQuorum(page) {
-  if (!page || !lacksQuorum(page)) return undefined;
-  const time = (page.site && Date.parse(page.summary.first.since)) || lastSeenQuorum;
-  const message = `${page.site ? 'The peers have no quorum' : 'The control plane is not serving'}, so nothing new is recorded. Hosts and workloads may have failed since then.`;
-  return {message, time, age: time && page.time - time, verdictIsCurrent: Boolean(page.site)};
+// outdatedState describes the answer of a peer that is not serving. The peer notices that with a delay, so an answer from
+// shortly before gives the better time.
+function outdatedState(page) {
+  if (!page?.outdated) return undefined;
+  const noticed = Date.parse(page.outdated.since);
+  const orEarlier = Boolean(noticed) && !(lastCurrentTime && Math.abs(noticed - lastCurrentTime) < MINUTE);
+  const time = orEarlier ? noticed : lastCurrentTime;
+  return {message: page.outdated.message, time, orEarlier, age: time && page.time - time, verdictIsCurrent: Boolean(page.site)};
 }
 
 function dataAge(page, {received}) {
-  const time = withoutQuorum(page)?.time ?? page.time;
+  const time = outdatedState(page)?.time ?? page.time;
   return {time, age: page.time - time + elapsedSince(received)};
 }
 
 // currentState returns the page of the open view, if there is one. If its data is not current, stale has the reason, and
 // the data's time and age if they are known. While a view loads, frame is the previous page, for what all views have.
 function currentState() {
-  if (report) return {page: report, frame: report, stale: withoutQuorum(report)};
+  if (report) return {page: report, frame: report, stale: outdatedState(report)};
   const answer = answers.get(queryString(updates.query));
   const late = elapsedSince(updates.answered && answer ? answer.received : updates.started) > STALE_AFTER;
   if (lastFailure || late) {
@@ -142,5 +139,5 @@ function currentState() {
   }
   const page = updates.answered && answer ? withExtras(answer) : null;
   const frame = page ?? (lastAnswer && elapsedSince(lastAnswer.received) <= STALE_AFTER ? lastAnswer.page : null);
-  return {page, frame, stale: withoutQuorum(page)};
+  return {page, frame, stale: outdatedState(page)};
 }

@@ -41,7 +41,7 @@ function pageHeader(state) {
 function staleBanner({page, stale}) {
   return html('aside', {id: 'stale', 'aria-label': 'Stale data'},
     html('p', {}, badge('warning', page ? 'Stale data' : 'No data'),
-      page && (stale.time ? ` It was last current ${formatDuration(stale.age)} ago, at ${formatZonedTime(stale.time)}.` : ' Its age is not known.')),
+      page && (stale.time ? ` It was last current ${formatDuration(stale.age)} ago, at ${formatZonedTime(stale.time)}${stale.orEarlier ? ', or earlier' : ''}.` : ' Its age is not known.')),
     html('p', {role: 'alert'}, withCode(capitalize(stale.message))));
 }
 
