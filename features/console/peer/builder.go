@@ -45,6 +45,10 @@ type builder struct {
 	// state is the peer's status. Nothing from it is shown to a team member, except since when it is not serving.
 	state peer.Status
 
+	// visibleWorkloads and visibleVolumes read once, so that all sections agree. Their results must not be modified.
+	visibleWorkloads func() []*workload
+	visibleVolumes   func() []claim
+
 	mu   sync.Mutex // It guards page.Gaps and page.Denied.
 	page consoleapi.Page
 }
@@ -54,12 +58,18 @@ type section = func(context.Context)
 // build runs the sections, and then gives the verdict, which depends on what they could not read.
 func (b *builder) build(ctx context.Context, sections ...section) consoleapi.Page {
 	b.page.Time, b.page.Outdated = time.Now().UTC(), b.outdated()
+	b.visibleWorkloads = sync.OnceValue(func() []*workload { return b.readWorkloads(ctx) })
+	b.visibleVolumes = sync.OnceValue(func() []claim { return b.readVolumes(ctx) })
 	warnings := b.state.Health
 	var running sync.WaitGroup
 	if b.site {
 		b.page.Site = &consoleapi.Site{Peer: b.state.Name, Cluster: b.state.ClusterID, Release: b.state.Version}
 	} else {
-		running.Go(func() { warnings = b.memberWarnings(ctx) })
+		warnings = nil // They can quote anything.
+	}
+	// The site warns about a workload or a PVC only after a while, but the verdict must not contradict the lists.
+	if len(knownProblems(warnings)) == 0 {
+		running.Go(func() { warnings = slices.Concat(warnings, b.objectWarnings()) })
 	}
 	for _, add := range sections {
 		running.Go(func() { add(ctx) })

@@ -126,6 +126,9 @@ func TestAnswer_VerdictIsGoodOnlyIfEverythingWasChecked(t *testing.T) {
 		"not ready":      {func(s *testSite, _ *Sources) { s.status.Ready = false }, consoleapi.LevelUnknown},
 		"a failed check": {func(s *testSite, _ *Sources) { s.warn(health.StatusIncomplete, "x") }, consoleapi.LevelUnknown},
 		"no quorum":      {func(s *testSite, _ *Sources) { s.warn(health.QuorumLost, "x") }, consoleapi.LevelCritical},
+		"a workload":     {func(s *testSite, _ *Sources) { s.putDeployment(t, "red", "web", 0) }, consoleapi.LevelWarning},
+		"a full PVC":     {func(s *testSite, _ *Sources) { s.usage.Volumes[0].UsedBytes = 95 }, consoleapi.LevelWarning},
+		"a lost node":    {func(s *testSite, _ *Sources) { s.nodes[0].Status.Conditions = nil }, consoleapi.LevelWarning},
 		"no usage":       {func(_ *testSite, s *Sources) { s.Usage = brokenUsage{} }, consoleapi.LevelUnknown},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -215,6 +218,17 @@ func TestAnswer_SaysSinceWhenItIsOutdated(t *testing.T) {
 		nextPoll()
 		for name, message := range map[string]string{"viewer": "The peers have no quorum", "ann": "The control plane is not serving"} {
 			wantContains(t, encode(t, ask(t, console, name, overview)), map[string]bool{`"outdated":{"since":"1970-01-01T00:01:00Z","message":"` + message: true})
+		}
+	})
+}
+
+func TestAnswer_EveryViewNamesAnUnwellWorkload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		site.addTeam(t, "red", 0)
+		console := site.serve()
+		for _, q := range allViews("host1", "red") {
+			wantContains(t, encode(t, ask(t, console, "viewer", q)), map[string]bool{"No problems": false, "Deployment red/red-deployments is unavailable": true})
 		}
 	})
 }

@@ -49,7 +49,7 @@ func (b *builder) summarize(warnings []health.Warning) {
 	if b.page.Static || b.query.View == consoleapi.ViewOverview {
 		s.Warnings = groupWarnings(warnings)
 	}
-	found := slices.DeleteFunc(slices.Clone(problems), func(w health.Warning) bool { return w.Code == health.StatusIncomplete })
+	found := knownProblems(warnings)
 	switch {
 	case len(found) > 0:
 		s.First = new(warningOf(firstToFix(found)))
@@ -57,6 +57,8 @@ func (b *builder) summarize(warnings []health.Warning) {
 		if s.Verdict == consoleapi.LevelCritical {
 			s.Headline = "Something needs attention now"
 		}
+	case hasUnwell(s.Peers), hasUnwell(s.Nodes): // Their warnings can come a moment later.
+		s.Verdict, s.Headline = consoleapi.LevelWarning, "A host needs attention"
 	case len(problems) > 0:
 		s.First = new(warningOf(problems[0]))
 		fallthrough
@@ -70,6 +72,13 @@ func (b *builder) summarize(warnings []health.Warning) {
 		s.Verdict, s.Headline = consoleapi.LevelOK, "No problems found in what you may see"
 	}
 }
+
+// knownProblems returns the problems, except that something could not be checked.
+func knownProblems(warnings []health.Warning) []health.Warning {
+	return slices.DeleteFunc(slices.Clone(health.Problems(warnings)), func(w health.Warning) bool { return w.Code == health.StatusIncomplete })
+}
+
+func hasUnwell(c *consoleapi.Count) bool { return c != nil && c.Well < c.Total }
 
 // firstToFix returns the most fundamental of the most severe problems, which are sorted.
 func firstToFix(problems []health.Warning) health.Warning {
@@ -86,7 +95,7 @@ func warningOf(w health.Warning) consoleapi.Warning {
 		Code: string(w.Code), Severity: levelOf(w.Severity), Title: w.Title(), Host: w.Host, Subject: w.Subject,
 		Message: remote.OmitApplicationError(w.Message), Since: w.Since, NextStep: w.NextStep,
 	}
-	if title, ok := memberTitles[w.Code]; ok {
+	if title, ok := objectTitles[w.Code]; ok {
 		warning.Title = title
 	}
 	return warning
@@ -106,40 +115,45 @@ func groupWarnings(sorted []health.Warning) []consoleapi.WarningGroup {
 	return groups
 }
 
-// These codes exist only on a team member's page.
+// These codes exist only in the console and the report.
 const (
-	memberWorkload health.Code = "workload"
-	memberVolume   health.Code = "volume"
+	unwellWorkload health.Code = "workload"
+	unwellVolume   health.Code = "volume"
 )
 
-var memberTitles = map[health.Code]string{memberWorkload: "A workload is not well", memberVolume: "A volume needs attention"}
+var objectTitles = map[health.Code]string{unwellWorkload: "A workload is not well", unwellVolume: "A volume needs attention"}
 
-// memberWarnings derives warnings from the objects that a team member may list. The site's own warnings can quote anything.
-func (b *builder) memberWarnings(ctx context.Context) (warnings []health.Warning) {
+// objectWarnings derives warnings from the objects that the user may list.
+func (b *builder) objectWarnings() (warnings []health.Warning) {
 	add := func(code health.Code, level consoleapi.Level, subject, message, nextStep string) {
-		if isProblem(level) {
-			warnings = append(warnings, health.Warning{Code: code, Severity: health.Severity(level), Subject: subject, Message: message, NextStep: nextStep})
+		if b.site && level == consoleapi.LevelCritical { // One workload that is starting is no emergency for the site.
+			level = consoleapi.LevelWarning
+		}
+		warnings = append(warnings, health.Warning{Code: code, Severity: health.Severity(level), Subject: subject, Message: message, NextStep: nextStep})
+	}
+	for _, w := range b.visibleWorkloads() {
+		if isProblem(w.Level) {
+			subject := w.Kind + " " + w.Namespace + "/" + w.Name
+			add(unwellWorkload, w.Level, subject, subject+" is "+strings.ToLower(w.State), "Open it under Workloads in the console to see why.")
 		}
 	}
-	for _, w := range b.visibleWorkloads(ctx) {
-		name := w.Namespace + "/" + w.Name
-		add(memberWorkload, w.Level, w.Kind+" "+name, w.Kind+" "+name+" is "+strings.ToLower(w.State), "Open it under Workloads to see why.")
-	}
-	for _, v := range b.visibleVolumes(ctx) {
-		name := v.Namespace + "/" + v.Name
-		add(memberVolume, v.Level, name, "PVC "+name+" "+v.problem, "Open Volumes, and run `kubectl describe pvc "+v.Name+" -n "+v.Namespace+"`.")
+	for _, v := range b.visibleVolumes() {
+		if isProblem(v.Level) {
+			name := v.Namespace + "/" + v.Name
+			add(unwellVolume, v.Level, name, "PVC "+name+" "+v.problem, "Open Volumes, and run `kubectl describe pvc "+v.Name+" -n "+v.Namespace+"`.")
+		}
 	}
 	return warnings
 }
 
 // addCounts writes other fields of the summary than summarize does.
-func (b *builder) addCounts(ctx context.Context) {
+func (b *builder) addCounts(context.Context) {
 	s := &b.page.Summary
 	s.Workloads, s.Volumes = &consoleapi.Count{}, &consoleapi.Count{}
-	for _, w := range b.visibleWorkloads(ctx) {
+	for _, w := range b.visibleWorkloads() {
 		count(s.Workloads, w.Level)
 	}
-	for _, v := range b.visibleVolumes(ctx) {
+	for _, v := range b.visibleVolumes() {
 		count(s.Volumes, v.Level)
 	}
 	if !b.site {

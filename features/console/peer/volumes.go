@@ -60,9 +60,9 @@ func (b *builder) backupStatus(ctx context.Context) *sitebackup.Status {
 	return status.value
 }
 
-// visibleVolumes returns the PVCs that the user may list, in all namespaces. Measurements and backups are matched by UID,
+// readVolumes returns the PVCs that the user may list, in all namespaces. Measurements and backups are matched by UID,
 // so a PVC does not inherit those of an earlier one with its name.
-func (b *builder) visibleVolumes(ctx context.Context) (visible []claim) {
+func (b *builder) readVolumes(ctx context.Context) (visible []claim) {
 	all := b.claims.get(ctx, none{})
 	b.known("all PVCs", all.err)
 	byUID := map[types.UID]int{}
@@ -104,7 +104,7 @@ func (b *builder) addVolumes(ctx context.Context) {
 	b.denyUnlistable(claimResource)
 	volumes := &consoleapi.Volumes{}
 	b.page.Volumes = volumes
-	for _, c := range b.visibleVolumes(ctx) {
+	for _, c := range b.visibleVolumes() {
 		if b.selected(c.Namespace, claimResource) {
 			volumes.Items = append(volumes.Items, c.Volume)
 		}

@@ -23,8 +23,8 @@ import (
 
 const maxEvents = 100
 
-// visibleWorkloads returns the workloads that the user may list, in all namespaces. A CronJob stands for its Jobs.
-func (b *builder) visibleWorkloads(ctx context.Context) (visible []*workload) {
+// readWorkloads returns the workloads that the user may list, in all namespaces. A CronJob stands for its Jobs.
+func (b *builder) readWorkloads(ctx context.Context) (visible []*workload) {
 	if !b.site && len(b.rights.namespaces) == 0 {
 		return nil
 	}
@@ -40,14 +40,14 @@ func (b *builder) visibleWorkloads(ctx context.Context) (visible []*workload) {
 	return visible
 }
 
-func (b *builder) addWorkloads(ctx context.Context) {
+func (b *builder) addWorkloads(context.Context) {
 	b.denyUnlistable(slices.SortedFunc(maps.Values(consoleapi.KindResources), func(x, y consoleapi.Resource) int { return cmp.Compare(x.Name, y.Name) })...)
 	counts := map[string]*consoleapi.Count{}
 	for name := range b.rights.namespaces {
 		counts[name] = &consoleapi.Count{}
 	}
 	var selected []*workload
-	for _, w := range b.visibleWorkloads(ctx) {
+	for _, w := range b.visibleWorkloads() {
 		if counts[w.Namespace] == nil {
 			counts[w.Namespace] = &consoleapi.Count{}
 		}
