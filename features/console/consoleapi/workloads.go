@@ -32,10 +32,12 @@ type Workload struct {
 
 // WorkloadDetail describes one workload or pod.
 type WorkloadDetail struct {
-	// Workload is nil if the object does not exist. It may still have Why, Events and logs.
+	// Workload is nil if the object does not exist, could not be read, or may not be listed.
 	Workload *Workload `json:"workload,omitempty"`
-	Pods     []Pod     `json:"pods,omitempty"`
-	More     int       `json:"more,omitempty"`
+	// Absent is set if the object is known not to exist. It may still have Why, Events and logs.
+	Absent bool  `json:"absent,omitempty"`
+	Pods   []Pod `json:"pods,omitempty"`
+	More   int   `json:"more,omitempty"`
 	// Why is nil if the kind cannot be explained, or until the answer is known.
 	Why *Why `json:"why,omitempty"`
 	// Events has the newest events of the object and its pods first.

@@ -3,17 +3,21 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"k8s.io/apimachinery/pkg/labels"
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/features/usage"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
@@ -230,5 +234,27 @@ func TestAnswer_EveryViewNamesAnUnwellWorkload(t *testing.T) {
 		for _, q := range allViews("host1", "red") {
 			wantContains(t, encode(t, ask(t, console, "viewer", q)), map[string]bool{"No problems": false, "Deployment red/red-deployments is unavailable": true})
 		}
+	})
+}
+
+func TestAnswer_ExplainsADeletedPodOnlyForItsOwnNamespace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		site.addTeam(t, "red", 1)
+		site.grants["list red pods"], site.grants["get red pods"] = true, true
+		sources, console := site.sources(), site.serve()
+		sources.MemberWhy = func(context.Context, peer.WhyQuery) (peer.Why, error) {
+			return peer.Why{Explanation: []string{fmt.Sprintf("%d pods in %s", len(site.pods), site.namespaces[0].UID)}}, nil
+		}
+		console.parts = newServer(sources).parts
+		q := consoleapi.Query{View: consoleapi.ViewWorkload, Namespace: "red", Kind: "Pod", Name: "red-pods"}
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"1 pods in /red": true, "absent": false})
+		site.pods = nil
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"0 pods in /red": true, "absent": true})
+		site.namespaces[0].UID = "another"
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"0 pods in another": true})
+
+		console.parts.pods = func(string, labels.Selector) ([]*podtable.Row, error) { return nil, errNotSynced }
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"absent": false, "Cannot read the pods": true})
 	})
 }

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apiserver/pkg/authorization/authorizer"
 
 	"github.com/tripod-cluster/tripod/api/cephapi"
@@ -78,6 +79,8 @@ type parts struct {
 type whyKey struct {
 	peer.WhyQuery
 	forMember bool
+	// The UIDs keep an answer from being shown for a later object or namespace with the same name.
+	uid, namespaceUID types.UID
 }
 
 // live is for what a page must show within two seconds. Only a very large site makes it slower.

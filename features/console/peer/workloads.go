@@ -82,7 +82,8 @@ func (b *builder) addWorkload(ctx context.Context) {
 	if !b.mayList(q.Namespace, resource) {
 		return
 	}
-	w, pods := b.findWorkload(ctx)
+	w, pods, known := b.findWorkload(ctx)
+	detail.Absent = w == nil && known
 	objects := map[string]bool{q.Kind + "/" + q.Name: true}
 	if w != nil {
 		detail.Workload = new(w.Workload)
@@ -96,33 +97,35 @@ func (b *builder) addWorkload(ctx context.Context) {
 	if b.mayList(q.Namespace, eventResource) {
 		detail.Events = b.eventsOf(ctx, objects)
 	}
-	if w != nil || q.Kind == "Pod" { // A deleted pod can be explained too.
-		detail.Why = b.explain(ctx, w != nil)
+	if w != nil {
+		detail.Why = b.explain(ctx, w.uid)
+	} else if q.Kind == "Pod" && detail.Absent {
+		detail.Why = b.explain(ctx, "")
 	}
 }
 
-// findWorkload returns the queried workload and its pods, or nil if it does not exist.
-func (b *builder) findWorkload(ctx context.Context) (*workload, []*podtable.Row) {
+// findWorkload returns the queried workload and its pods, or nil. known is false if it may exist nevertheless.
+func (b *builder) findWorkload(ctx context.Context) (_ *workload, _ []*podtable.Row, known bool) {
 	q := b.query
 	if q.Kind == "Pod" {
-		pods := b.podsWhere(labels.Everything(), func(pod *podtable.Row) bool { return pod.Name == q.Name })
+		pods, known := b.podsWhere(labels.Everything(), func(pod *podtable.Row) bool { return pod.Name == q.Name })
 		if len(pods) == 0 {
-			return nil, nil
+			return nil, nil, known
 		}
-		return podAsWorkload(pods[0]), pods
+		return podAsWorkload(pods[0]), pods, true
 	}
 	all := b.controllers.get(ctx, none{})
-	b.known("all workloads", all.err)
+	known = b.known("all workloads", all.err)
 	i, found := slices.BinarySearchFunc(all.value.sorted, &workload{Workload: consoleapi.Workload{Namespace: q.Namespace, Kind: q.Kind, Name: q.Name}}, compareWorkloads)
 	if !found {
-		return nil, nil
+		return nil, nil, known
 	}
 	w := all.value.sorted[i]
 	selector, owners := labels.Everything(), map[types.UID]bool{w.uid: true}
 	if w.selector != nil {
 		var err error
 		if selector, err = metav1.LabelSelectorAsSelector(w.selector); !b.known("the selector", err) {
-			return w, nil
+			return w, nil, true
 		}
 	}
 	for _, job := range all.value.sorted {
@@ -130,20 +133,20 @@ func (b *builder) findWorkload(ctx context.Context) (*workload, []*podtable.Row)
 			owners[job.uid] = true
 		}
 	}
-	return w, b.podsWhere(selector, func(pod *podtable.Row) bool {
+	pods, _ := b.podsWhere(selector, func(pod *podtable.Row) bool {
 		owner := metav1.GetControllerOfNoCopy(pod)
 		return owner != nil && (owners[owner.UID] || w.Kind == "Deployment" && owner.Name == w.Name+"-"+pod.Labels["pod-template-hash"])
 	})
+	return w, pods, true
 }
 
-func (b *builder) podsWhere(selector labels.Selector, keep func(*podtable.Row) bool) []*podtable.Row {
+func (b *builder) podsWhere(selector labels.Selector, keep func(*podtable.Row) bool) (_ []*podtable.Row, known bool) {
 	pods, err := b.pods(b.query.Namespace, selector)
-	b.known("the pods", err)
-	return slices.DeleteFunc(pods, func(pod *podtable.Row) bool { return !keep(pod) })
+	return slices.DeleteFunc(pods, func(pod *podtable.Row) bool { return !keep(pod) }), b.known("the pods", err)
 }
 
-// explain returns nil if there is no answer.
-func (b *builder) explain(ctx context.Context, exists bool) *consoleapi.Why {
+// explain returns nil if there is no answer. uid is empty for a deleted pod.
+func (b *builder) explain(ctx context.Context, uid types.UID) *consoleapi.Why {
 	q := b.query
 	if q.Kind == "DaemonSet" || q.Kind == "CronJob" { // Their controllers give no explanation.
 		return nil
@@ -157,10 +160,18 @@ func (b *builder) explain(ctx context.Context, exists bool) *consoleapi.Why {
 			return nil
 		}
 	}
-	answer := b.why.get(ctx, whyKey{peer.WhyQuery{Kind: strings.ToLower(q.Kind), Namespace: q.Namespace, Name: q.Name}, !b.site})
+	namespaces, err := b.Sources.namespaces()
+	if !b.known("the namespaces", err) {
+		return nil
+	}
+	key := whyKey{WhyQuery: peer.WhyQuery{Kind: strings.ToLower(q.Kind), Namespace: q.Namespace, Name: q.Name}, forMember: !b.site, uid: uid}
+	if i := slices.IndexFunc(namespaces, func(n *corev1.Namespace) bool { return n.Name == q.Namespace }); i >= 0 {
+		key.namespaceUID = namespaces[i].UID
+	}
+	answer := b.why.get(ctx, key)
 	status, hasStatus := errors.AsType[*hostapi.StatusError](answer.err)
 	busy := hasStatus && status.Code == http.StatusTooManyRequests
-	if busy || answer.err != nil && !exists || !b.knownByNow("why it waits", answer.err) {
+	if busy || answer.err != nil && uid == "" || !b.knownByNow("why it waits", answer.err) {
 		return nil
 	}
 	why := &consoleapi.Why{Checked: answer.checked, Explanation: slices.Clone(answer.value.Explanation)}

@@ -46,11 +46,11 @@ function workloadView(page) {
   if (!detail) return [top, missing(page, 'The state of this workload')];
   const summary = html('div', {id: 'facts', class: 'panel'}, workload
     ? facts([['Namespace', workload.namespace], [workload.kind === 'Job' ? 'Completed' : 'Ready', formatReady(workload)], ['Created', ago(page, workload.created)]])
-    : note(page.static ? 'The report does not list it.' : 'It does not exist now. Its events and logs may remain.'));
+    : note(page.static ? 'The report does not list it.' : detail.absent ? 'It does not exist now. Its events and logs may remain.' : 'Its state is not known.'));
   if (page.static) return [top, summary, html('div', {class: 'panel'}, needsConsole("a workload's pods, events and logs, or why it waits"))];
   return [
     top, summary, whyPanel(page, detail.why),
     (workload || detail.pods) && podsPanel(page, detail, textColumn('Host', 18, 'node', pod => hostLink(page, pod.node) ?? unknownValue)),
-    eventsPanel(page, detail.events), logs && logsPanel(),
+    (workload || detail.absent || detail.events) && eventsPanel(page, detail.events), logs && logsPanel(),
   ];
 }

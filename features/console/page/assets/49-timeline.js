@@ -1,6 +1,6 @@
 // The timeline, with the peers' charts.
 
-const KIND_LABELS = new Map([['oom', 'OOM kill'], ['change', 'User change'], ['exit', 'Failed exit']]);
+const KIND_LABELS = new Map([['oom', 'OOM kill'], ['change', 'User change'], ['exit', 'Failed exit'], ['event', 'Warning event'], ['deletion', 'Pod deletion']]);
 const PERIODS = [['1', 'Last hour'], ['6', 'Last 6 hours'], ['24', 'Last 24 hours'], ['168', 'Last 7 days'], ['all', 'Everything']];
 const DEFAULT_PERIOD = '168';
 const FREQUENT_ENTRIES = 300;
