@@ -93,7 +93,7 @@ func (b *builder) viewSections() []section {
 		}
 		return []section{add}
 	}
-	if !b.site && len(b.rights.namespaces) == 0 {
+	if b.seesNothing() {
 		b.deny(consoleapi.Denial{What: "any namespace", Ask: "Ask an administrator to bind the role view to you in your team's namespace."})
 	}
 	switch b.query.View {

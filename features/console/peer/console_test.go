@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -256,5 +257,32 @@ func TestAnswer_ExplainsADeletedPodOnlyForItsOwnNamespace(t *testing.T) {
 
 		console.parts.pods = func(string, labels.Selector) ([]*podtable.Row, error) { return nil, errNotSynced }
 		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"absent": false, "Cannot read the pods": true})
+	})
+}
+
+func TestAnswer_BoundsWhatOneUserCanStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		sources, console := site.sources(), site.serve()
+		var started atomic.Int64
+		sources.Why = func(ctx context.Context, _ peer.WhyQuery) (peer.Why, error) {
+			started.Add(1)
+			<-ctx.Done()
+			return peer.Why{}, ctx.Err()
+		}
+		console.parts = newServer(sources).parts
+		for _, q := range allViews("host1", "red") {
+			ask(t, console, "ann", q)
+		}
+		if p := console.parts; len(p.claims.entries)+len(p.controllers.entries)+len(p.history.entries) > 0 {
+			t.Error("a user without rights made the peer read PVCs, workloads or the timeline")
+		}
+		for i := range 20 {
+			ask(t, console, "viewer", consoleapi.Query{View: consoleapi.ViewWorkload, Namespace: "red", Kind: "Pod", Name: fmt.Sprint("pod", i)})
+		}
+		if got := started.Load(); got != 4 {
+			t.Errorf("got %d explanations at a time, want 4", got)
+		}
+		time.Sleep(computeTimeout)
 	})
 }

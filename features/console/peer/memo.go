@@ -3,8 +3,11 @@ package peer
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -140,7 +143,11 @@ func (m *memo[K, V]) refresh(ctx context.Context, key K, e *memoEntry[V], previo
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	e.result, e.expires = result[V]{value, began.UTC(), err}, time.Now().Add(reuse)
+	if status, ok := errors.AsType[*hostapi.StatusError](err); !ok || status.Code != http.StatusTooManyRequests {
+		e.result, e.expires = result[V]{value, began.UTC(), err}, time.Now().Add(reuse)
+	} else if !time.Now().Before(e.expires.Add(m.maxOverdue)) { // The source is busy, and the next caller tries again.
+		e.result = result[V]{err: errPending}
+	}
 	close(e.running)
 	e.running = nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/operation"
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/sitebackup"
+	"github.com/tripod-cluster/tripod/features/diagnostics/peer/remote"
 	"github.com/tripod-cluster/tripod/features/diagnostics/peer/supportbundle"
 	"github.com/tripod-cluster/tripod/features/disks/trashapi"
 	"github.com/tripod-cluster/tripod/features/usage"
@@ -122,8 +123,10 @@ func newParts(s Sources, adjust func(schedule) schedule) *parts {
 		return s.Trash(ctx, trashapi.Query{})
 	})
 	single(&p.ceph, adjust(costly(time.Second, 10*time.Minute, 100)), s.Ceph)
+	// A user chooses the keys of these two, so their schedules alone do not bound the cost.
+	whatif, why := remote.Limit(2, s.Whatif), remote.Limit(4, s.Why)
 	keyed(&p.prediction, adjust(costly(5*time.Second, 10*time.Minute, 300)), func(ctx context.Context, host string) (report.Report, error) {
-		return s.Whatif(ctx, report.Query{Host: host})
+		return whatif(ctx, report.Query{Host: host})
 	})
 	// The leader answers after two seconds, but may compute for much longer.
 	single(&p.risks, adjust(costly(10*time.Second, 30*time.Minute, 900)), func(ctx context.Context) (report.Warnings, error) {
@@ -133,7 +136,7 @@ func newParts(s Sources, adjust func(schedule) schedule) *parts {
 		if key.forMember {
 			return s.MemberWhy(ctx, key.WhyQuery)
 		}
-		return s.Why(ctx, key.WhyQuery)
+		return why(ctx, key.WhyQuery)
 	})
 	single(&p.history, adjust(costly(500*time.Millisecond, 2*time.Minute, 200)), s.history)
 	p.history.incomplete = func(h history) bool { return h.silentPeers }

@@ -38,6 +38,9 @@ func (r rights) mayList(namespace string, resource consoleapi.Resource) bool {
 	return r.site || slices.Contains(r.namespaces[namespace], resource)
 }
 
+// seesNothing is true for most ServiceAccounts. Their requests must not make the peer read the site.
+func (r rights) seesNothing() bool { return !r.site && len(r.namespaces) == 0 }
+
 // identityOf returns a text that differs between any two users whom an authorizer could treat differently.
 func identityOf(u user.Info) (string, error) {
 	encoded, err := json.Marshal(user.DefaultInfo{Name: u.GetName(), UID: u.GetUID(), Groups: u.GetGroups(), Extra: u.GetExtra()})

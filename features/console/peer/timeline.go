@@ -37,6 +37,9 @@ func mergeHistories(byPeer map[string]timeline.History, gaps []string) history {
 
 func (b *builder) addTimeline(ctx context.Context) {
 	b.denyUnlistable(timelineResources...)
+	if b.seesNothing() {
+		return
+	}
 	all := b.history.get(ctx, none{})
 	if !b.knownByNow("the timeline", all.err) {
 		return

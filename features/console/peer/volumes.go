@@ -63,6 +63,9 @@ func (b *builder) backupStatus(ctx context.Context) *sitebackup.Status {
 // readVolumes returns the PVCs that the user may list, in all namespaces. Measurements and backups are matched by UID,
 // so a PVC does not inherit those of an earlier one with its name.
 func (b *builder) readVolumes(ctx context.Context) (visible []claim) {
+	if b.seesNothing() {
+		return nil
+	}
 	all := b.claims.get(ctx, none{})
 	b.known("all PVCs", all.err)
 	byUID := map[types.UID]int{}

@@ -3,9 +3,7 @@ package peer
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -17,7 +15,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
-	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
@@ -25,7 +22,7 @@ const maxEvents = 100
 
 // readWorkloads returns the workloads that the user may list, in all namespaces. A CronJob stands for its Jobs.
 func (b *builder) readWorkloads(ctx context.Context) (visible []*workload) {
-	if !b.site && len(b.rights.namespaces) == 0 {
+	if b.seesNothing() {
 		return nil
 	}
 	all := b.controllers.get(ctx, none{})
@@ -169,9 +166,7 @@ func (b *builder) explain(ctx context.Context, uid types.UID) *consoleapi.Why {
 		key.namespaceUID = namespaces[i].UID
 	}
 	answer := b.why.get(ctx, key)
-	status, hasStatus := errors.AsType[*hostapi.StatusError](answer.err)
-	busy := hasStatus && status.Code == http.StatusTooManyRequests
-	if busy || answer.err != nil && uid == "" || !b.knownByNow("why it waits", answer.err) {
+	if answer.err != nil && uid == "" || !b.knownByNow("why it waits", answer.err) {
 		return nil
 	}
 	why := &consoleapi.Why{Checked: answer.checked, Explanation: slices.Clone(answer.value.Explanation)}

@@ -12,5 +12,10 @@ func (s Server) FilteredWhy() func(context.Context, peer.WhyQuery) (peer.Why, er
 	return limitPerNamespace(limit(4, s.filteredWhy))
 }
 
+// Limit allows n calls at a time and starts n per second, as the routes do. It refuses further calls with status 429.
+func Limit[Request, Response any](n int, serve func(context.Context, Request) (Response, error)) func(context.Context, Request) (Response, error) {
+	return limit(n, serve)
+}
+
 // OmitApplicationError drops from a warning's message what no redactor could recognize as secret.
 func OmitApplicationError(message string) string { return omitApplicationError(message) }
