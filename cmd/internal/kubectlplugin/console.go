@@ -17,7 +17,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/features/console/localserver"
 	"github.com/tripod-cluster/tripod/features/diagnostics/inspectapi"
 )
@@ -70,9 +69,8 @@ func runConsole(c *cobra.Command, source apiSource, port int, route string) erro
 	if err != nil {
 		return err
 	}
-	// The first request checks the credential, learns the other peers, and makes the peer read what the first page needs.
-	if _, err := peers.Page(ctx, consoleapi.Query{View: consoleapi.ViewOverview}); err != nil {
-		return errors.New(health.Printable(localserver.FailureOf(err).Message))
+	if err := peers.Connect(ctx); err != nil {
+		return errors.New(health.Printable(err.Error()))
 	}
 	handler, err := localserver.New(peers, int(address.Port()))
 	if err != nil {

@@ -3,6 +3,7 @@ package localserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -53,6 +54,20 @@ func NewPeers(config *rest.Config) (*Peers, error) {
 	address := strings.TrimSuffix(server.String(), "/")
 	verified := server.Scheme == "https" && !config.Insecure && (config.CAFile != "" || len(config.CAData) > 0)
 	return &Peers{client: &withoutRedirects, configured: address, current: address, follow: verified}, nil
+}
+
+// Connect makes the first request. It checks the credential, learns the other peers, and makes the peer read what the
+// first page needs. Its error says what to do, and can quote the server.
+func (p *Peers) Connect(ctx context.Context) error {
+	_, err := p.Page(ctx, consoleapi.Query{View: consoleapi.ViewOverview})
+	if err == nil {
+		return nil
+	}
+	if failure := FailureOf(err); failure.Reason != consoleapi.ReasonUnreachable {
+		return errors.New(failure.Message)
+	}
+	return fmt.Errorf("the console needs an answer from %s to start: %s; name another peer with --server https://ADDRESS:6443, or run `controld status` on a peer",
+		p.configured, messageOf(err))
 }
 
 // Send implements hostapi.Target for the peer that has last answered.

@@ -213,3 +213,15 @@ func TestLogReader_SearchesOnlyWhenItsTicketIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestConnect_SaysHowToUseAnotherPeer(t *testing.T) {
+	config, fault := startPeers(t)
+	fault.Store(new(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })))
+	peers, err := NewPeers(config)
+	check(t, err)
+	if err := peers.Connect(t.Context()); err == nil || !strings.Contains(err.Error(), config.Host+" to start") || !strings.Contains(err.Error(), "--server") {
+		t.Errorf("got %v, want the server's address and the option --server", err)
+	}
+	fault.Store(nil)
+	check(t, peers.Connect(t.Context()))
+}
