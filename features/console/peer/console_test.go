@@ -3,17 +3,22 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"k8s.io/apimachinery/pkg/labels"
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/features/usage"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
@@ -126,6 +131,9 @@ func TestAnswer_VerdictIsGoodOnlyIfEverythingWasChecked(t *testing.T) {
 		"not ready":      {func(s *testSite, _ *Sources) { s.status.Ready = false }, consoleapi.LevelUnknown},
 		"a failed check": {func(s *testSite, _ *Sources) { s.warn(health.StatusIncomplete, "x") }, consoleapi.LevelUnknown},
 		"no quorum":      {func(s *testSite, _ *Sources) { s.warn(health.QuorumLost, "x") }, consoleapi.LevelCritical},
+		"a workload":     {func(s *testSite, _ *Sources) { s.putDeployment(t, "red", "web", 0) }, consoleapi.LevelWarning},
+		"a full PVC":     {func(s *testSite, _ *Sources) { s.usage.Volumes[0].UsedBytes = 95 }, consoleapi.LevelWarning},
+		"a lost node":    {func(s *testSite, _ *Sources) { s.nodes[0].Status.Conditions = nil }, consoleapi.LevelWarning},
 		"no usage":       {func(_ *testSite, s *Sources) { s.Usage = brokenUsage{} }, consoleapi.LevelUnknown},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -202,5 +210,79 @@ func TestKeepWorst_KeepsProblemsAndOrder(t *testing.T) {
 		if len(kept) != min(limit, len(items)) || len(kept)+more != len(items) || !slices.IsSorted(kept) || problems(kept) != min(limit, problems(items)) {
 			t.Fatalf("got %v and %d more", kept, more)
 		}
+	})
+}
+
+func TestAnswer_SaysSinceWhenItIsOutdated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		console := site.serve()
+		wantContains(t, encode(t, ask(t, console, "viewer", overview)), map[string]bool{"outdated": false})
+		site.warn(health.PeerAddressMissing, "It comes first.")
+		site.status.Leader, site.status.Health = "", append(site.status.Health, health.Warning{Code: health.QuorumLost, Since: time.Unix(60, 0)})
+		nextPoll()
+		for name, message := range map[string]string{"viewer": "The peers have no quorum", "ann": "The control plane is not serving"} {
+			wantContains(t, encode(t, ask(t, console, name, overview)), map[string]bool{`"outdated":{"since":"1970-01-01T00:01:00Z","message":"` + message: true})
+		}
+	})
+}
+
+func TestAnswer_EveryViewNamesAnUnwellWorkload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		site.addTeam(t, "red", 0)
+		console := site.serve()
+		for _, q := range allViews("host1", "red") {
+			wantContains(t, encode(t, ask(t, console, "viewer", q)), map[string]bool{"No problems": false, "Deployment red/red-deployments is unavailable": true})
+		}
+	})
+}
+
+func TestAnswer_ExplainsADeletedPodOnlyForItsOwnNamespace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		site.addTeam(t, "red", 1)
+		site.grants["list red pods"], site.grants["get red pods"] = true, true
+		sources, console := site.sources(), site.serve()
+		sources.MemberWhy = func(context.Context, peer.WhyQuery) (peer.Why, error) {
+			return peer.Why{Explanation: []string{fmt.Sprintf("%d pods in %s", len(site.pods), site.namespaces[0].UID)}}, nil
+		}
+		console.parts = newServer(sources).parts
+		q := consoleapi.Query{View: consoleapi.ViewWorkload, Namespace: "red", Kind: "Pod", Name: "red-pods"}
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"1 pods in /red": true, "absent": false})
+		site.pods = nil
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"0 pods in /red": true, "absent": true})
+		site.namespaces[0].UID = "another"
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"0 pods in another": true})
+
+		console.parts.pods = func(string, labels.Selector) ([]*podtable.Row, error) { return nil, errNotSynced }
+		wantContains(t, encode(t, ask(t, console, "ann", q)), map[string]bool{"absent": false, "Cannot read the pods": true})
+	})
+}
+
+func TestAnswer_BoundsWhatOneUserCanStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newSite("host1", "")
+		sources, console := site.sources(), site.serve()
+		var started atomic.Int64
+		sources.Why = func(ctx context.Context, _ peer.WhyQuery) (peer.Why, error) {
+			started.Add(1)
+			<-ctx.Done()
+			return peer.Why{}, ctx.Err()
+		}
+		console.parts = newServer(sources).parts
+		for _, q := range allViews("host1", "red") {
+			ask(t, console, "ann", q)
+		}
+		if p := console.parts; len(p.claims.entries)+len(p.controllers.entries)+len(p.history.entries) > 0 {
+			t.Error("a user without rights made the peer read PVCs, workloads or the timeline")
+		}
+		for i := range 20 {
+			ask(t, console, "viewer", consoleapi.Query{View: consoleapi.ViewWorkload, Namespace: "red", Kind: "Pod", Name: fmt.Sprint("pod", i)})
+		}
+		if got := started.Load(); got != 4 {
+			t.Errorf("got %d explanations at a time, want 4", got)
+		}
+		time.Sleep(computeTimeout)
 	})
 }
