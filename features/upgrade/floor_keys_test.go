@@ -50,9 +50,13 @@ func TestKeysAfterFloor_AreThoseThatTheReleaseLacks(t *testing.T) {
 			t.Errorf("got the nested key %s, want readPeerFile to report such keys first", key)
 		}
 	}
-	if got := keysMissingFrom(nodeKeys, "", reflect.TypeFor[nodeconfig.Config]()); len(got) > 0 {
-		t.Errorf("got the new keys %v in noded.yaml, want the rollback check to handle them first", got)
+	want := slices.Sorted(slices.Values(keysMissingFrom(nodeKeys, "", reflect.TypeFor[nodeconfig.Config]())))
+	if !slices.Equal(nodeKeysAfterFloor, want) {
+		t.Errorf("noded.yaml: got %v, want %v", nodeKeysAfterFloor, want)
 	}
+	script, err := os.ReadFile("../../packaging/deb/check-downgrade")
+	must(t, err)
+	checkContains(t, string(script), "'"+strings.Join(want, "|")+"'")
 }
 
 func TestRollback_AllowedWithUnchangedFiles(t *testing.T) {

@@ -36,6 +36,9 @@ type PeerFile struct {
 // keysAfterFloor has the keys of controld.yaml that 0.2.0 lacks. It does not start with a file that has one of them.
 var keysAfterFloor = []string{"ldap", "notifyMail", "notifyWebhook", "notifySyslog", "backupKeepDaily", "backupKeepWeekly", "backupKeepMonthly"}
 
+// nodeKeysAfterFloor has those of noded.yaml. On each node, packaging/deb/check-downgrade refuses 0.2.0 if the file has one.
+var nodeKeysAfterFloor = []string{"containerLogSyslog", "containerLogSyslogCA", "endedContainerLogMaxAge", "endedContainerLogMaxSize"}
+
 func isKeyAfterFloor(key string) bool {
 	return slices.ContainsFunc(keysAfterFloor, func(later string) bool { return strings.EqualFold(later, key) })
 }
@@ -209,7 +212,8 @@ func (k *Coordinator) describeLosses(hosts []Host) (lines []string, _ error) {
 	}
 	if len(site.Settings.Only(siteconfig.NodesKey).Changed(nil)) > 0 {
 		lines = append(lines, "The section nodes of `controld config export` is only in the store. "+
-			"Write its values in each node's noded.yaml, and then run `controld config apply` on a file with `nodes: {settings: {}, overrides: []}`.")
+			"Write its values in each node's noded.yaml, except for the keys that 0.2.0 lacks ("+strings.Join(nodeKeysAfterFloor, ", ")+"). "+
+			"Then run `controld config apply` on a file with `nodes: {settings: {}, overrides: []}`.")
 	}
 	return lines, nil
 }
