@@ -56,6 +56,8 @@ type Entry struct {
 	NamespaceUID string `json:"namespaceUID,omitempty"`
 	// UID is that of the object, if it is known.
 	UID string `json:"uid,omitempty"`
+	// Created is when the pod was created. Earlier entries with its name are about another pod.
+	Created time.Time `json:"created,omitzero"`
 	// Workload is the owner of a pod, such as deployment/web.
 	Workload string `json:"workload,omitempty"`
 	// Message has any quoted text, such as an error, after its first ": ", so that a report can leave that out.

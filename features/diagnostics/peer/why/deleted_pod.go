@@ -61,17 +61,21 @@ func describeDeletedPod(q peer.WhyQuery, entries []timeline.Entry, gaps []string
 // readPodRecord leaves out the earlier pods with the same name, such as those of a StatefulSet.
 func readPodRecord(pod string, entries []timeline.Entry) (r podRecord) {
 	uid := ""
-	var predecessorEnd time.Time
+	var created, predecessorEnd time.Time
 	for _, e := range entries {
 		if e.Object == "pod "+pod && e.Kind != timeline.KindEvent { // An Event can come after its pod has been replaced.
-			uid = cmp.Or(uid, e.UID)
+			if uid == "" {
+				uid, created = e.UID, e.Created
+			}
 			if e.Kind == timeline.KindDeletion && e.UID != uid && predecessorEnd.IsZero() {
 				predecessorEnd = e.Time.Add(requestDelay)
 			}
 		}
 	}
 	for _, e := range entries {
-		if e.UID != "" && uid != "" && e.UID != uid || e.UID == "" && e.Time.Before(predecessorEnd) {
+		// Requests have no UID, and can outlast the entry of the deletion that they caused.
+		isEarlier := e.Time.Before(created) || e.Time.Before(predecessorEnd)
+		if e.UID != "" && uid != "" && e.UID != uid || e.UID == "" && isEarlier {
 			continue
 		}
 		r.workload = cmp.Or(r.workload, e.Workload)

@@ -62,3 +62,12 @@ func TestDescribeDeletedPod_NamesTheCauseOnlyIfItIsKnown(t *testing.T) {
 		t.Errorf("without an entry about the pod: got %q, want no answer", got)
 	}
 }
+
+func TestDescribeDeletedPod_BlamesNobodyForAnEarlierPod(t *testing.T) {
+	deletion := podEntry(9000, timeline.KindDeletion, "new", "The pod was deleted from b")
+	deletion.Created = time.Unix(100, 0)
+	got := describe(nil, podEntry(1, timeline.KindOOM, "", "Killed"), changeEntry(50, "pods shop/db-0", "bob", "Deleted"), deletion)
+	if want := describe(nil, deletion); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

@@ -21,6 +21,7 @@ func podEntry(pod metav1.Object, kind timeline.Kind, warning bool, key, message 
 	return timeline.Entry{
 		Kind: kind, Warning: warning, Object: "pod " + pod.GetNamespace() + "/" + pod.GetName(), Message: message,
 		Namespace: pod.GetNamespace(), UID: string(pod.GetUID()), Workload: workloadOf(pod), Key: string(pod.GetUID()) + key,
+		Created: pod.GetCreationTimestamp().UTC(),
 	}
 }
 

@@ -45,7 +45,7 @@ func ended(id string, code int32, reason string) corev1.ContainerState {
 
 func replica(restarts int32, last, current corev1.ContainerState) *corev1.Pod {
 	return &corev1.Pod{
-		Name: "p", Namespace: "ns", UID: "u", Labels: map[string]string{"pod-template-hash": "abc"},
+		Name: "p", Namespace: "ns", UID: "u", CreationTimestamp: metav1.Unix(100, 0), Labels: map[string]string{"pod-template-hash": "abc"},
 		OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-abc", Controller: new(true)}},
 		Spec:            corev1.PodSpec{NodeName: "n"},
 		Status:          corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{Name: "c", RestartCount: restarts, LastTerminationState: last, State: current}}},
@@ -77,8 +77,8 @@ func TestPodHandler_CrashLoopAndDeletion(t *testing.T) {
 		"exit|pod ns/p|Container c exited with code 255 (Unknown) on n, at restart count 2|",
 		"deletion|pod ns/p|The pod was deleted from n|")
 	for _, e := range got {
-		if e.Workload != "deployment/web" || e.Namespace != "ns" || e.UID != "u" {
-			t.Errorf("got %+v, want the Deployment, the namespace and the UID", e)
+		if e.Workload != "deployment/web" || e.Namespace != "ns" || e.UID != "u" || e.Created.Unix() != 100 {
+			t.Errorf("got %+v, want the Deployment, the namespace, the UID and the time of creation", e)
 		}
 	}
 }
