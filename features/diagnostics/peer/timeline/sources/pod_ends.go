@@ -101,7 +101,7 @@ func exitEntries(before, after *corev1.Pod) []timeline.Entry {
 	var entries []timeline.Entry
 	known := failedExits(before)
 	for _, exit := range failedExits(after) {
-		if slices.ContainsFunc(known, func(e containerExit) bool { return e.key() == exit.key() }) {
+		if slices.ContainsFunc(known, func(e containerExit) bool { return e.key() == exit.key() }) || isPast(before, after, exit) {
 			continue
 		}
 		stopped := exit.Reason != oomReason && wasAskedToStop(after, exit)
@@ -116,6 +116,24 @@ func exitEntries(before, after *corev1.Pod) []timeline.Entry {
 		entries = append(entries, podEntry(after, timeline.KindExit, !stopped, exit.key(), message))
 	}
 	return entries
+}
+
+// isPast reports whether a later run of the container was already known. When a pod stops during a backoff, the last exit
+// moves back to the container's state, and the one before it returns as the last state.
+func isPast(before, after *corev1.Pod, exit containerExit) bool {
+	count := restartCount(before, exit.container)
+	return before.UID == after.UID && exit.restarts < count && count == restartCount(after, exit.container)
+}
+
+func restartCount(pod *corev1.Pod, container string) int32 {
+	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
+		for i := range statuses {
+			if statuses[i].Name == container {
+				return statuses[i].RestartCount
+			}
+		}
+	}
+	return 0
 }
 
 // wasAskedToStop reports whether the pod is being deleted or evicted, or whether the exit is that of a sidecar whose pod

@@ -160,3 +160,10 @@ func TestNamespaceUID_NotForObjectsOfAnEarlierNamespace(t *testing.T) {
 		}
 	}
 }
+
+func TestExitEntries_StopDuringABackoffRepeatsNoExit(t *testing.T) {
+	earlier, last := ended("a", 3, "Error"), ended("b", 3, "Error")
+	stopped := replica(4, earlier, last)
+	stopped.DeletionTimestamp = new(metav1.Now())
+	wantEntries(t, exitEntries(replica(4, last, waitingState), stopped))
+}
