@@ -51,7 +51,11 @@ func mayHaveNewExit(before, after *podtable.Row) bool {
 	if len(status.ContainerStatuses)+len(status.InitContainerStatuses) == 0 {
 		return false
 	}
-	return after.Phase == corev1.PodFailed || restarts(before.Template) != restarts(after.Template) || after.MayContain("Error") || after.MayContain(oomReason)
+	if after.Phase == corev1.PodFailed || restarts(before.Template) != restarts(after.Template) {
+		return true
+	}
+	// A ready pod has no failed container, but often has the word in a last state or in FallbackToLogsOnError.
+	return !after.Ready() && after.MayContain("Error") || after.MayContain(oomReason)
 }
 
 func restarts(pod *corev1.Pod) (sum int32) {

@@ -167,3 +167,11 @@ func TestExitEntries_StopDuringABackoffRepeatsNoExit(t *testing.T) {
 	stopped.DeletionTimestamp = new(metav1.Now())
 	wantEntries(t, exitEntries(replica(4, last, waitingState), stopped))
 }
+
+func TestMayHaveNewExit_NotForAReadyPodThatOnceFailed(t *testing.T) {
+	pod := replica(1, ended("a", 3, "Error"), runningState)
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	if row := encodedRow(t, pod); mayHaveNewExit(row, row) {
+		t.Error("a ready pod is decoded")
+	}
+}
