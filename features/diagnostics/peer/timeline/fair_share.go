@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -22,13 +23,18 @@ func fairShare(newestFirst []Entry, maxBytes int) []Entry {
 	for i := range order {
 		order[i] = i
 	}
+	// A peer's clock may have been ahead, which must not end the shares of all other entries.
+	end := time.Now()
+	if len(newestFirst) > 0 && newestFirst[0].Time.Before(end) {
+		end = newestFirst[0].Time
+	}
 	type owner struct{ namespace, workload string }
 	rounds := make([]int, len(order))
 	takeTurns := func(perRound int, ownerOf func(Entry) owner) {
 		count := map[owner]int{}
 		for _, i := range order {
 			e := newestFirst[i]
-			if newestFirst[0].Time.Sub(e.Time) > sharePeriod {
+			if end.Sub(e.Time) > sharePeriod {
 				rounds[i] = len(order)
 				continue
 			}
@@ -37,7 +43,7 @@ func fairShare(newestFirst []Entry, maxBytes int) []Entry {
 		}
 		slices.SortFunc(order, func(a, b int) int { return cmp.Or(rounds[a]-rounds[b], a-b) })
 	}
-	takeTurns(workloadRound, func(e Entry) owner { return owner{e.Namespace, cmp.Or(e.Workload, e.Object)} })
+	takeTurns(workloadRound, func(e Entry) owner { return owner{e.Namespace, shareOwner(e)} })
 	takeTurns(namespaceRound, func(e Entry) owner { return owner{namespace: e.Namespace} })
 
 	fits := make([]bool, len(order))
@@ -55,4 +61,12 @@ func fairShare(newestFirst []Entry, maxBytes int) []Entry {
 		}
 	}
 	return kept
+}
+
+// shareOwner counts the Jobs of a CronJob as one workload. Their names differ only in a number at the end.
+func shareOwner(e Entry) string {
+	if strings.HasPrefix(e.Workload, "job/") {
+		return strings.TrimRight(e.Workload, "0123456789")
+	}
+	return cmp.Or(e.Workload, e.Object)
 }

@@ -106,3 +106,21 @@ func TestPodHistory_HasThePodAndWhatCanEndIt(t *testing.T) {
 	r.Close()
 	wantMessages(t, r.PodHistory("shop", "web").Entries, "web", "pods shop/web", "deployments shop/front", "namespaces shop")
 }
+
+func TestFairShare_HoldsAgainstACronJobAndAWrongClock(t *testing.T) {
+	now := time.Now()
+	for _, newest := range []time.Time{now, now.AddDate(1, 0, 0)} {
+		var entries []Entry
+		for i := range 200 {
+			entries = append(entries, exitOf("shop", fmt.Sprint("run-", i), fmt.Sprint("job/sync-", 30000000-i)))
+		}
+		entries = append(entries, exitOf("shop", "web", "deployment/web"))
+		for i := range entries {
+			entries[i].Time = now.Add(-time.Duration(i) * time.Minute)
+		}
+		entries[0].Time = newest
+		if got := messages(fairShare(entries, 10000)); !slices.Contains(got, "web") {
+			t.Errorf("with the newest entry at %s: got %q, want the Deployment's exit", newest, got)
+		}
+	}
+}
