@@ -115,8 +115,14 @@ func (l logFile) rotate(root *os.Root) error {
 			return err
 		}
 	}
-	if err := root.WriteFile(rotated+".new", lines.Bytes(), 0o600); err != nil {
+	f, err := root.OpenFile(rotated+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
 		return err
+	}
+	// This file replaces both others, so without the sync, a power cut could lose all entries of the kind.
+	_, err = lines.WriteTo(f)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, root.Remove(rotated+".new"))
 	}
 	if err := inheritOwner(root, rotated+".new"); err != nil {
 		return err
