@@ -180,6 +180,9 @@ func (f *forwarder) read(run *containerRun, b *batch) (more bool, err error) {
 		})
 	}
 	for i, file := range run.files {
+		if file.misses >= maxMisses { // It is gone, but the index forgets no file while a directory cannot be read.
+			continue
+		}
 		if present, err := file.updateSize(); !present {
 			return false, err
 		}

@@ -249,3 +249,30 @@ func TestForward_CatchesUpFromASettledRun(t *testing.T) {
 		t.Errorf("got %q, want the line of the ended container", got)
 	}
 }
+
+func TestForward_UnreadableDirectoryHoldsUpNoOtherContainer(t *testing.T) {
+	r := newRig(t, t.TempDir())
+	r.start()
+	r.write("stdout", "F", "first")
+	r.drain()
+	notADirectory := filepath.Join(r.dir, "file")
+	must(t, os.WriteFile(notADirectory, nil, 0o600))
+	r.forwarder.logs.Ended = func() []podlogsnode.EndedRun { return []podlogsnode.EndedRun{{Dir: notADirectory}} }
+	r.rotate()
+	pruned := fmt.Sprintf("%s.%08d", r.current(), r.sequence)
+	r.forwarder.index.nextScan = time.Time{}
+	if err := r.forwarder.refresh(); err == nil {
+		t.Fatal("got no error, want one for the directory")
+	}
+	must(t, os.Remove(pruned))
+	r.write("stdout", "F", "second")
+	for range maxMisses {
+		r.forwarder.index.nextScan = time.Time{}
+		if _, err := r.forwarder.forward(t.Context()); err == nil {
+			t.Error("got no error, want one for the directory")
+		}
+	}
+	if got := r.server.lines["stdout"]; !slices.Equal(got, []string{prefix + "first", prefix + "second"}) {
+		t.Errorf("got %q, want the line after the pruned file too", got)
+	}
+}
