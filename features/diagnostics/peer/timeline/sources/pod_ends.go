@@ -21,6 +21,7 @@ func podEntry(pod metav1.Object, kind timeline.Kind, warning bool, key, message 
 	return timeline.Entry{
 		Kind: kind, Warning: warning, Object: "pod " + pod.GetNamespace() + "/" + pod.GetName(), Message: message,
 		Namespace: pod.GetNamespace(), UID: string(pod.GetUID()), Workload: workloadOf(pod), Key: string(pod.GetUID()) + key,
+		Created: pod.GetCreationTimestamp().UTC(),
 	}
 }
 
@@ -50,7 +51,11 @@ func mayHaveNewExit(before, after *podtable.Row) bool {
 	if len(status.ContainerStatuses)+len(status.InitContainerStatuses) == 0 {
 		return false
 	}
-	return after.Phase == corev1.PodFailed || restarts(before.Template) != restarts(after.Template) || after.MayContain("Error") || after.MayContain(oomReason)
+	if after.Phase == corev1.PodFailed || restarts(before.Template) != restarts(after.Template) {
+		return true
+	}
+	// A ready pod has no failed container, but often has the word in a last state or in FallbackToLogsOnError.
+	return !after.Ready() && after.MayContain("Error") || after.MayContain(oomReason)
 }
 
 func restarts(pod *corev1.Pod) (sum int32) {
@@ -100,7 +105,7 @@ func exitEntries(before, after *corev1.Pod) []timeline.Entry {
 	var entries []timeline.Entry
 	known := failedExits(before)
 	for _, exit := range failedExits(after) {
-		if slices.ContainsFunc(known, func(e containerExit) bool { return e.key() == exit.key() }) {
+		if slices.ContainsFunc(known, func(e containerExit) bool { return e.key() == exit.key() }) || isPast(before, after, exit) {
 			continue
 		}
 		stopped := exit.Reason != oomReason && wasAskedToStop(after, exit)
@@ -115,6 +120,24 @@ func exitEntries(before, after *corev1.Pod) []timeline.Entry {
 		entries = append(entries, podEntry(after, timeline.KindExit, !stopped, exit.key(), message))
 	}
 	return entries
+}
+
+// isPast reports whether a later run of the container was already known. When a pod stops during a backoff, the last exit
+// moves back to the container's state, and the one before it returns as the last state.
+func isPast(before, after *corev1.Pod, exit containerExit) bool {
+	count := restartCount(before, exit.container)
+	return before.UID == after.UID && exit.restarts < count && count == restartCount(after, exit.container)
+}
+
+func restartCount(pod *corev1.Pod, container string) int32 {
+	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
+		for i := range statuses {
+			if statuses[i].Name == container {
+				return statuses[i].RestartCount
+			}
+		}
+	}
+	return 0
 }
 
 // wasAskedToStop reports whether the pod is being deleted or evicted, or whether the exit is that of a sidecar whose pod
