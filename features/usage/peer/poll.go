@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/api/machine"
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/usage"
 	"github.com/tripod-cluster/tripod/features/usage/peer/workloads"
@@ -52,11 +53,16 @@ func readCaches(factory informers.SharedInformerFactory) (cachedObjects, error) 
 	c := cachedObjects{nodes: listAll(core.Nodes().Lister().List, &err), workloads: workloads.Cluster{
 		Deployments: listAll(apps.Deployments().Lister().List, &err), ReplicaSets: apps.ReplicaSets().Lister(),
 		StatefulSets: listAll(apps.StatefulSets().Lister().List, &err), DaemonSets: listAll(apps.DaemonSets().Lister().List, &err),
-		Pods: listAll(podtable.NewLister(core.Pods().Informer()).List, &err), DownNodes: sets.New[string](),
+		Pods:     listAll(podtable.NewLister(core.Pods().Informer()).List, &err),
+		OffNodes: sets.New[string](), DownNodes: sets.New[string](),
 	}}
 	c.claims = findClaimUses(listAll(core.PersistentVolumeClaims().Lister().List, &err), listAll(classes.Lister().List, &err), c.workloads.Pods)
 	for _, node := range c.nodes {
-		if kubenode.ReadyCondition(node).Status != corev1.ConditionTrue {
+		switch {
+		case kubenode.ReadyCondition(node).Status == corev1.ConditionTrue:
+		case machine.OffOnPurpose(node):
+			c.workloads.OffNodes.Insert(node.Name)
+		default:
 			c.workloads.DownNodes.Insert(node.Name)
 		}
 	}

@@ -23,8 +23,8 @@ const (
 
 // troubledPods summarizes the pods of one workload that are not ready or may be crashing.
 type troubledPods struct {
-	// onDownNodes counts the pods whose failure the warning about their node explains.
-	onDownNodes int32
+	// These count the pods on the nodes of Cluster.OffNodes and Cluster.DownNodes.
+	onOffNodes, onDownNodes int32
 	// oldestUnready is nil if all other pods are ready.
 	oldestUnready *podtable.Row
 	// suspects have restarted repeatedly. The most likely to be crashing is first.
@@ -45,6 +45,8 @@ func findTroubledPods(c Cluster, now time.Time) map[string]troubledPods {
 		}
 		t := found[key]
 		switch {
+		case c.OffNodes.Has(pod.NodeName):
+			t.onOffNodes++
 		case c.DownNodes.Has(pod.NodeName):
 			t.onDownNodes++
 		case pod.DeletionTimestamp == nil:

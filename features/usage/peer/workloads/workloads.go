@@ -46,8 +46,8 @@ type Cluster struct {
 	DaemonSets   []*appsv1.DaemonSet
 	ReplicaSets  appslisters.ReplicaSetLister
 	Pods         []*podtable.Row
-	// DownNodes has the names of the nodes that are not Ready.
-	DownNodes sets.Set[string]
+	// OffNodes has the names of the nodes that are switched off on purpose, and DownNodes those of the others that are not Ready.
+	OffNodes, DownNodes sets.Set[string]
 }
 
 // State has a record for each workload that is in trouble, by the subject of its warning. It is never modified, and survives
@@ -145,9 +145,21 @@ func (w workload) lacksPods(excused int32) bool {
 	return 2*(int64(w.available)+int64(excused)) < int64(w.desired)
 }
 
+// excused returns how many of the missing pods count as available. A DaemonSet lacks the pod of each absent node by design.
+// The pods of other workloads should run elsewhere, and a node's warning does not say which of them cannot.
+func (w workload) excused(pods troubledPods) int32 {
+	switch {
+	case w.kind != kindDaemonSet:
+		return 0
+	case w.available == 0:
+		return pods.onOffNodes
+	}
+	return pods.onOffNodes + pods.onDownNodes
+}
+
 func (r record) next(w workload, pods troubledPods, now time.Time) record {
 	switch {
-	case !w.lacksPods(pods.onDownNodes):
+	case !w.lacksPods(w.excused(pods)):
 		r.Unavailable, r.MostAvailable = 0, 0
 	case w.available > r.MostAvailable: // It is making progress, as a StatefulSet does that starts one pod after another.
 		r.Unavailable, r.MostAvailable = 1, w.available

@@ -61,6 +61,18 @@ func deployment(desired, available int, pods ...*corev1.Pod) Cluster {
 	}
 }
 
+// daemonSet returns a cluster with the DaemonSet shop/web, which lacks its pod on each of the nodes.
+func daemonSet(available int32, nodes ...string) Cluster {
+	var pods []*corev1.Pod
+	for _, node := range nodes {
+		pods = append(pods, waitingPod("DaemonSet", node, ""))
+	}
+	c := deployment(0, 0, pods...)
+	status := appsv1.DaemonSetStatus{DesiredNumberScheduled: available + int32(len(nodes)), NumberAvailable: available}
+	c.DaemonSets, c.OffNodes = []*appsv1.DaemonSet{{ObjectMeta: meta("web", ""), Status: status}}, sets.New("off")
+	return c
+}
+
 // check runs a check each minute, and returns the last state and the minutes at which the number of warnings changed.
 func check(minutes int, cluster func(minute int) Cluster) (s State, changes []int) {
 	for m := range minutes {
@@ -83,14 +95,22 @@ func TestState_WhenWarningsBeginAndEnd(t *testing.T) {
 		cluster func(m int) Cluster
 		want    []int
 	}{
-		"unavailable, then repaired":     {func(m int) Cluster { return deployment(2, until(30, m, 0, 2)) }, []int{10, 31}},
-		"unavailable, then scaled to 0":  {func(m int) Cluster { return deployment(until(30, m, 2, 0), 0) }, []int{10, 30}},
-		"available for single moments":   {func(m int) Cluster { return deployment(1, until(20, m, 0, m%2)) }, []int{10}},
-		"one of three is missing":        {func(int) Cluster { return deployment(3, 2) }, nil},
-		"slow start of many pods":        {func(m int) Cluster { return deployment(100, m/5) }, nil},
-		"missing image":                  {func(int) Cluster { return deployment(1, 0, waitingPod("ReplicaSet", "up", "ImagePullBackOff")) }, []int{10}},
-		"slow pull":                      {func(int) Cluster { return deployment(1, 0, waitingPod("ReplicaSet", "up", "ContainerCreating")) }, []int{60}},
-		"node is down":                   {func(int) Cluster { return deployment(1, 0, waitingPod("ReplicaSet", "down", "")) }, nil},
+		"unavailable, then repaired":    {func(m int) Cluster { return deployment(2, until(30, m, 0, 2)) }, []int{10, 31}},
+		"unavailable, then scaled to 0": {func(m int) Cluster { return deployment(until(30, m, 2, 0), 0) }, []int{10, 30}},
+		"available for single moments":  {func(m int) Cluster { return deployment(1, until(20, m, 0, m%2)) }, []int{10}},
+		"one of three is missing":       {func(int) Cluster { return deployment(3, 2) }, nil},
+		"slow start of many pods":       {func(m int) Cluster { return deployment(100, m/5) }, nil},
+		"missing image":                 {func(int) Cluster { return deployment(1, 0, waitingPod("ReplicaSet", "up", "ImagePullBackOff")) }, []int{10}},
+		"slow pull":                     {func(int) Cluster { return deployment(1, 0, waitingPod("ReplicaSet", "up", "ContainerCreating")) }, []int{60}},
+		"node is down":                  {func(int) Cluster { return deployment(1, 0, waitingPod("ReplicaSet", "down", "")) }, []int{10}},
+		"evicted, and cannot be placed": {func(int) Cluster {
+			evicted := waitingPod("ReplicaSet", "down", "")
+			evicted.DeletionTimestamp = new(metav1.NewTime(at(0)))
+			return deployment(1, 0, evicted, waitingPod("ReplicaSet", "", ""))
+		}, []int{10}},
+		"DaemonSet on mostly dead nodes": {func(int) Cluster { return daemonSet(1, "down", "down") }, nil},
+		"DaemonSet only on a dead node":  {func(int) Cluster { return daemonSet(0, "down") }, []int{10}},
+		"DaemonSet on a suspended node":  {func(int) Cluster { return daemonSet(0, "off") }, nil},
 		"crashes, then runs":             {func(m int) Cluster { return deployment(1, 1, restartedPod("ReplicaSet", 3+min(m, 20), min(m, 20), 0)) }, []int{5, 31}},
 		"crashes every 20 minutes":       {func(m int) Cluster { return deployment(1, 1, restartedPod("ReplicaSet", 3+m/20, m/20*20, 20)) }, []int{40}},
 		"one crash after many old ones":  {func(int) Cluster { return deployment(1, 1, restartedPod("ReplicaSet", 50, 0, 1)) }, nil},
