@@ -33,6 +33,8 @@ const (
 const (
 	maxRecords      = 5000
 	maxNewSuspected = 1000
+	// maxRecordsOfNamespace keeps one tenant from using up the records of all others.
+	maxRecordsOfNamespace = 250
 )
 
 const kindDeployment, kindStatefulSet, kindDaemonSet, kindPod = "deployment", "statefulset", "daemonset", "pod"
@@ -78,10 +80,17 @@ type workload struct {
 // Next returns the state after a check.
 func (s State) Next(c Cluster, now time.Time) State {
 	troubled, next := findTroubledPods(c, now), State{}
-	room, newSuspected := maxRecords-len(s), 0
+	room, newSuspected, ofNamespace := maxRecords-len(s), 0, map[string]int{}
+	for subject := range s {
+		namespace, _, _ := strings.Cut(subject, "/")
+		ofNamespace[namespace]++
+	}
 	for subject, w := range c.candidates(s, troubled) { // The random order gives each workload its turn within the limits.
 		pods := troubled[subject]
 		r, known := s[subject]
+		if !known && ofNamespace[w.GetNamespace()] >= maxRecordsOfNamespace {
+			continue
+		}
 		if !known && len(pods.suspects) > 0 {
 			newSuspected++
 		}
@@ -95,6 +104,7 @@ func (s State) Next(c Cluster, now time.Time) State {
 			next[subject] = r
 			if !known {
 				room--
+				ofNamespace[w.GetNamespace()]++
 			}
 		}
 	}

@@ -150,10 +150,25 @@ func TestState_WarningsNameTheWorkloadAndACommand(t *testing.T) {
 func TestState_IsBounded(t *testing.T) {
 	var c Cluster
 	for i := range maxRecords + 100 {
-		c.StatefulSets = append(c.StatefulSets, &appsv1.StatefulSet{ObjectMeta: meta(fmt.Sprint("set-", i), "")})
+		c.StatefulSets = append(c.StatefulSets, &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: fmt.Sprint("team-", i), Name: "web"}})
 	}
 	if s, _ := check(12, func(int) Cluster { return c }); len(s) != maxRecords || len(s.Warnings()) != maxRecords {
 		t.Errorf("got %d records and %d warnings, want %d of each", len(s), len(s.Warnings()), maxRecords)
+	}
+}
+
+func TestState_TenantCannotHideTheWorkloadsOfOthers(t *testing.T) {
+	var flood []*appsv1.StatefulSet
+	for i := range maxRecords {
+		flood = append(flood, &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "flood", Name: fmt.Sprint("set-", i)}})
+	}
+	s, _ := check(14, func(m int) Cluster {
+		c := deployment(min(m, 1), 0)
+		c.StatefulSets = flood
+		return c
+	})
+	if s["shop/deployment/web"].Warning == nil || len(s) != maxRecordsOfNamespace+1 {
+		t.Errorf("got %d records and %+v for shop/web, want %d and a warning", len(s), s["shop/deployment/web"], maxRecordsOfNamespace+1)
 	}
 }
 
