@@ -106,7 +106,7 @@ func (n nodeState) next(name string, report usage.Report, now time.Time) nodeSta
 	for _, p := range report.Pools[:min(len(report.Pools), maxPools)] {
 		switch pool, known := n.Pools[p.Name]; {
 		case p.Bytes.IsValid() && disks.CheckPool(p.Name) == nil:
-			level := pool.Bytes.Next(now, p.Bytes)
+			level := pool.Bytes.NextAllocated(now, p.Bytes)
 			next.Pools[p.Name] = poolState{Bytes: level, LowSince: since(level.Low, pool.LowSince, now)}
 		case p.Failing && known:
 			next.Pools[p.Name] = pool

@@ -39,9 +39,6 @@ func codes(warnings []health.Warning) string {
 }
 
 func TestState_WarningsFollowTheLevels(t *testing.T) {
-	pool := func(s usage.Space, failing bool) usage.Report {
-		return usage.Report{Pools: []usage.PoolReport{{Name: "fast", Bytes: s, Failing: failing}}}
-	}
 	s, none := &state{}, usage.Space{}
 	for i, step := range []struct {
 		report usage.Report
@@ -56,13 +53,40 @@ func TestState_WarningsFollowTheLevels(t *testing.T) {
 		{volumeReport(percent(60), percent(100)), "volume-full"},
 		{volumeReport(usage.Space{Used: -1, Available: 5}, none), "volume-full"},
 		{volumeReport(percent(60), percent(10)), ""},
-		{pool(percent(95), false), "storage-pool-filling-up"},
-		{pool(none, true), "storage-pool-filling-up"},
-		{pool(percent(70), false), ""},
 	} {
 		s = s.next(roundWith(i, map[string]usage.Report{"n1": step.report}))
 		if got := codes(s.warnings()); got != step.want {
 			t.Errorf("step %d: got %q, want %q", i, got, step.want)
+		}
+	}
+}
+
+func TestState_PoolWarnsOnlyAboutGrowth(t *testing.T) {
+	for name, c := range map[string]struct {
+		// used returns a percentage, or -1 if the pool cannot be measured.
+		used            func(minute int64) int64
+		during, finally bool
+	}{
+		"allocated on purpose":   {used: func(m int64) int64 { return 95 * min(m, 1) }},
+		"allocated completely":   {used: func(m int64) int64 { return 100 * min(m, 1) }},
+		"grows, then stops":      {used: func(m int64) int64 { return 70 + min(m, 22) }, during: true},
+		"grows until it is full": {used: func(m int64) int64 { return min(70+m, 100) }, during: true, finally: true},
+		"grows, then fails": {used: func(m int64) int64 {
+			if m > 15 {
+				return -1
+			}
+			return 70 + m
+		}, during: true, finally: true},
+	} {
+		s, warned := &state{}, []bool{}
+		for m := range 120 {
+			used := c.used(int64(m))
+			report := usage.Report{Pools: []usage.PoolReport{{Name: "fast", Bytes: percent(used), Failing: used < 0}}}
+			s = s.next(roundWith(m, map[string]usage.Report{"n1": report}))
+			warned = append(warned, codes(s.warnings()) == "storage-pool-filling-up")
+		}
+		if during, finally := slices.Contains(warned, true), warned[len(warned)-1]; during != c.during || finally != c.finally {
+			t.Errorf("%s: got a warning at some time: %t, and at the end: %t, want %t and %t", name, during, finally, c.during, c.finally)
 		}
 	}
 }

@@ -29,7 +29,7 @@ type Level struct {
 	Time time.Time `json:"time"`
 	// FullAt is zero if there is no steady growth.
 	FullAt time.Time `json:"fullAt,omitzero"`
-	// Low is set if the space is nearly used up, or will be soon. Full implies it.
+	// Low is set if the space is nearly used up, or will be soon. Full implies it, except after NextAllocated.
 	Low  bool `json:"low,omitempty"`
 	Full bool `json:"full,omitempty"`
 
@@ -40,7 +40,13 @@ type Level struct {
 }
 
 // Next returns the level after a measurement, which must be valid.
-func (l Level) Next(now time.Time, s usage.Space) Level {
+func (l Level) Next(now time.Time, s usage.Space) Level { return l.next(now, s, true) }
+
+// NextAllocated is like Next, for space that is handed out in advance and may be nearly used up on purpose. Only steady growth
+// makes it Low. It stays so if the growth has ended because no space is left.
+func (l Level) NextAllocated(now time.Time, s usage.Space) Level { return l.next(now, s, false) }
+
+func (l Level) next(now time.Time, s usage.Space, lowIfNearlyFull bool) Level {
 	next := Level{Space: s, Time: now, Trend: l.Trend.add(now, s.Available)}
 	percent := next.Percent()
 	next.Full = percent >= fullPercent && s.Available <= maxFullAvailable || l.Full && percent >= fullEndPercent && s.Available <= 2*maxFullAvailable
@@ -50,10 +56,10 @@ func (l Level) Next(now time.Time, s usage.Space) Level {
 	}
 	freed := s.Available-l.LeastAvailable >= s.Capacity()*freedPercent/100
 	switch {
-	case percent >= nearlyFullPercent, growing && horizons <= 1 && percent >= minForecastPercent:
+	case lowIfNearlyFull && percent >= nearlyFullPercent, growing && horizons <= 1 && percent >= minForecastPercent:
 		next.Low = true
 	case !l.Low:
-	case percent >= nearlyFullEndPercent:
+	case lowIfNearlyFull && percent >= nearlyFullEndPercent, next.Full:
 		next.Low = true
 	case freed:
 	case growing && horizons <= 2:
