@@ -23,7 +23,7 @@ type claim struct {
 	Written bool `json:"written,omitempty"`
 }
 
-// claimUse is a PVC with the node of each pod that uses it, which is "" for an unscheduled pod.
+// claimUse is a PVC with the sorted nodes of the pods that use it. The node of an unscheduled pod is "".
 type claimUse struct {
 	claim
 	nodes []string
@@ -64,6 +64,9 @@ func findClaimUses(claims []*corev1.PersistentVolumeClaim, classes []*storagev1.
 				uses[key] = use
 			}
 		}
+	}
+	for _, use := range uses {
+		slices.Sort(use.nodes)
 	}
 	return uses
 }

@@ -145,7 +145,7 @@ func (s *state) nextVolumes(r round) map[string]volumeState {
 		for _, report := range r.reports[node].Volumes {
 			key := report.Namespace + "/" + report.Name
 			use := r.claims[key]
-			if !slices.Contains(use.nodes, node) || !report.Bytes.IsValid() || measured[use.UID] {
+			if _, isUser := slices.BinarySearch(use.nodes, node); !isUser || !report.Bytes.IsValid() || measured[use.UID] {
 				continue
 			}
 			measured[use.UID] = true

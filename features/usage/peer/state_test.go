@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/features/usage"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
@@ -134,6 +135,23 @@ func TestProperty_NodeSpeaksOnlyForItself(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestState_EachNodeOfASharedVolumeCanMeasureIt(t *testing.T) {
+	meta, nodes := metav1.ObjectMeta{Namespace: "shop", Name: "data"}, []string{"n3", "n2", "", "n1", "n2"}
+	volume := corev1.Volume{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}
+	var pods []*corev1.Pod
+	for _, node := range nodes {
+		pods = append(pods, &corev1.Pod{ObjectMeta: meta, Spec: corev1.PodSpec{NodeName: node, Volumes: []corev1.Volume{volume}}})
+	}
+	claims := findClaimUses([]*corev1.PersistentVolumeClaim{{ObjectMeta: meta}}, nil, podtable.FromPods(pods))
+	for _, node := range []string{"n1", "n2", "n3", "n4"} {
+		r := roundWith(0, map[string]usage.Report{node: volumeReport(percent(100), usage.Space{})})
+		r.claims = claims
+		if got, want := len(new(state).next(r).warnings()) == 1, slices.Contains(nodes, node); got != want {
+			t.Errorf("%s: got a warning: %t, want %t", node, got, want)
+		}
+	}
 }
 
 func TestClaim_NextStep(t *testing.T) {
