@@ -1,7 +1,7 @@
 package usage
 
 import (
-	"time"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -19,6 +19,8 @@ type Report struct {
 	Volumes  []VolumeReport   `json:"volumes,omitempty"`
 	Pools    []PoolReport     `json:"pools,omitempty"`
 	Warnings []health.Warning `json:"warnings,omitempty"`
+	// Starting is set while Warnings may be incomplete, because noded has not run all its checks yet.
+	Starting bool `json:"starting,omitempty"`
 }
 
 // Space is an amount of bytes or inodes. It leaves out what a file system reserves, so the sum is the usable capacity.
@@ -55,19 +57,17 @@ type PoolReport struct {
 // MaxWarnings is how many warnings of one node the peers keep.
 const MaxWarnings = 32
 
-// BoundWarnings returns the most urgent of a node's warnings, with short and printable texts, and with the node as their host.
-func BoundWarnings(node string, warnings []health.Warning) []health.Warning {
-	bounded := append([]health.Warning(nil), warnings...)
+// BoundWarnings returns the most urgent of a node's warnings that the peers relay. Each has the node as its host, the
+// catalog's severity, short and printable texts, and neither a time nor a next step.
+func BoundWarnings(node string, warnings []health.Warning) (bounded []health.Warning) {
 	shorten := func(text string, maxBytes int) string { return health.Truncate(health.Printable(text), maxBytes) }
-	for i, w := range bounded {
-		if _, err := w.Since.MarshalJSON(); err != nil { // One such time would keep the peers from copying their state.
-			w.Since = time.Time{}
-		}
-		bounded[i] = health.Warning{
-			Code: health.Code(shorten(string(w.Code), 64)), Severity: health.Severity(shorten(string(w.Severity), 16)), Host: node,
-			Subject: shorten(w.Subject, 128), Message: shorten(w.Message, 512), Since: w.Since, NextStep: shorten(w.NextStep, 512),
+	for _, w := range warnings {
+		if definition, _ := health.Lookup(w.Code); definition.Relay != health.RelayNever {
+			bounded = append(bounded, health.Warning{
+				Code: w.Code, Severity: definition.Severity, Host: node, Subject: shorten(w.Subject, 128), Message: shorten(w.Message, 512),
+			})
 		}
 	}
 	health.Sort(bounded)
-	return append([]health.Warning(nil), bounded[:min(len(bounded), MaxWarnings)]...)
+	return slices.Clone(bounded[:min(len(bounded), MaxWarnings)])
 }

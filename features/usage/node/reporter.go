@@ -16,8 +16,12 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/feature"
 )
 
-// minCPUWindow is the shortest time over which a CPU rate is computed.
-const minCPUWindow = time.Second
+const (
+	// minCPUWindow is the shortest time over which a CPU rate is computed.
+	minCPUWindow = time.Second
+	// startTime is how long noded may need to run all its checks once. Those of the host begin after a minute.
+	startTime = 2 * time.Minute
+)
 
 // Reporter answers from what noded measures anyway. It is safe for concurrent use. All exported fields are required.
 type Reporter struct {
@@ -28,6 +32,8 @@ type Reporter struct {
 	Pools     func(context.Context) disks.Pools
 	Warnings  func() []health.Warning
 
+	started time.Time
+
 	mu       sync.Mutex
 	previous cgroups.Figures
 	milliCPU *int64 // the rate up to previous, or nil if there has been only one reading
@@ -35,12 +41,13 @@ type Reporter struct {
 
 // Feature serves the report. It reads the CPU counter once, so that the first report has a rate.
 func (r *Reporter) Feature() feature.Feature {
+	r.started = time.Now()
 	r.load()
 	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(usage.ReportRoute, hostapi.NoRequest(r.report))}}
 }
 
 func (r *Reporter) report(ctx context.Context) (usage.Report, error) {
-	report := usage.Report{Load: r.load(), Warnings: usage.BoundWarnings(r.Node, r.Warnings())}
+	report := usage.Report{Starting: time.Since(r.started) < startTime, Load: r.load(), Warnings: usage.BoundWarnings(r.Node, r.Warnings())}
 	for _, s := range r.Claims() {
 		v := usage.VolumeReport{Namespace: s.PVCRef.Namespace, Name: s.PVCRef.Name, Bytes: space(s.UsedBytes, s.AvailableBytes)}
 		// A file system without a limit of inodes, such as CephFS, reports numbers that do not add up.

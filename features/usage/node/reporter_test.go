@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -31,7 +32,10 @@ func TestReporter_Report(t *testing.T) {
 		Pools: func(context.Context) disks.Pools {
 			return disks.Pools{Pools: []disks.Pool{{Name: "fast", Capacity: 100, Free: 30}}}
 		},
-		Warnings: func() []health.Warning { return []health.Warning{{Code: health.BGPFailing}} },
+		Warnings: func() []health.Warning {
+			// Warnings that are not relayed must not displace the others.
+			return append(slices.Repeat([]health.Warning{health.New(health.ClusterDNSFailing, "n1", "")}, usage.MaxWarnings), health.Warning{Code: health.BGPFailing})
+		},
 	}
 	r.Feature()
 	host.At, host.CPU = host.At.Add(time.Minute), host.CPU+90*time.Second
@@ -42,11 +46,16 @@ func TestReporter_Report(t *testing.T) {
 			{Namespace: "shop", Name: "cephfs", Bytes: usage.Space{Used: 1, Available: 9}},
 		},
 		Pools:    []usage.PoolReport{{Name: "fast", Bytes: usage.Space{Used: 70, Available: 30}}},
-		Warnings: []health.Warning{{Code: health.BGPFailing, Host: "n1"}},
+		Warnings: []health.Warning{{Code: health.BGPFailing, Severity: health.SeverityWarning, Host: "n1"}},
+		Starting: true,
 	}
 	for range 2 { // The second request comes too soon for a new rate.
 		if got, err := r.report(t.Context()); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v and the error %v, want %+v", got, err, want)
 		}
+	}
+	r.started = r.started.Add(-startTime)
+	if got, err := r.report(t.Context()); err != nil || got.Starting {
+		t.Errorf("got %+v and the error %v, want a complete report", got, err)
 	}
 }

@@ -122,13 +122,8 @@ func (m *Monitor) NodeHistory(_ context.Context, node string) ([]usage.Load, err
 	return loads, nil
 }
 
-// NodeWarnings returns the warnings that each node has last reported, by node name. Callers must not modify them.
+// NodeWarnings returns the nodes' warnings that the peers should show, by node name. Callers must not modify them.
 func (m *Monitor) NodeWarnings() map[string][]health.Warning { return m.view.Load().nodeWarnings }
-
-// NodeReportTime returns when a node last reported, or zero if it never has.
-func (m *Monitor) NodeReportTime(node string) time.Time {
-	return m.view.Load().state.Nodes[node].Reported
-}
 
 // CephTimeLeft returns a phrase such as "about 3 hours" if Ceph grows steadily, and whether Ceph is running out of space.
 func (m *Monitor) CephTimeLeft() (left string, low bool) {
@@ -170,7 +165,8 @@ func (m *Monitor) step(ctx context.Context, caches informers.SharedInformerFacto
 		return stepInterval
 	}
 	nextRound, err := m.syncFrom(ctx, leader)
-	if errors.Is(err, hostapi.ErrUnsupported) {
+	if errors.Is(err, hostapi.ErrUnsupported) { // Under this leader, nothing would ever end a saved warning.
+		m.publish(&state{Format: format})
 		return roundInterval
 	}
 	if err != nil {

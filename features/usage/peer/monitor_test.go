@@ -138,7 +138,7 @@ func (s *site) start(i int) {
 
 func (s *site) fill(used int64) {
 	report := volumeReport(percent(used), usage.Space{})
-	report.Load, report.Warnings = &usage.Load{MilliCPU: 500, MemoryBytes: 1 << 30}, []health.Warning{{Code: health.BGPFailing}}
+	report.Load, report.Warnings = &usage.Load{MilliCPU: 500, MemoryBytes: 1 << 30}, []health.Warning{{Code: health.DiskWorn}}
 	s.change(func() { s.report = &report })
 }
 
@@ -203,6 +203,20 @@ func TestMonitor_WarningSurvivesFailoverRestartAndSilence(t *testing.T) {
 		}
 		s.expect(delay, "")
 	})
+}
+
+func TestMonitor_RollbackLeavesNoWarningBehind(t *testing.T) {
+	old := handlerTarget{http.NotFoundHandler()}
+	saved := new(state).next(roundWith(0, map[string]usage.Report{"n1": {Warnings: []health.Warning{{Code: health.DiskWorn}}}}))
+	reports := askNodes(t.Context(), func(hostclient.Host) hostapi.Target { return old }, []hostclient.Host{{Name: "n1"}})
+	if got := saved.next(roundWith(1, reports)).Nodes["n1"].Warnings; len(got) > 0 {
+		t.Errorf("got %v for a node without the route, want no warning", got)
+	}
+	m := &Monitor{log: slog.New(slog.DiscardHandler), files: files(t.TempDir()), leader: func() hostapi.Target { return old }}
+	m.view.Store(newView(saved, nil))
+	if m.step(t.Context(), nil); len(m.NodeWarnings()) > 0 {
+		t.Errorf("got %v under a leader without the route, want no warning", m.NodeWarnings())
+	}
 }
 
 func TestMonitor_HistoryOfADeadNodeIsKeptAndCopied(t *testing.T) {

@@ -93,8 +93,8 @@ func (c cachedObjects) dueNodes(number uint32) (due []hostclient.Host) {
 	return due
 }
 
-// askNodes returns the reports of the nodes that answer. Other warnings cover a node that does not, and an earlier release
-// lacks the route.
+// askNodes returns the reports of the nodes that answer. Other warnings cover a node that does not. A node that lacks
+// the route, as after a rollback, has an empty report.
 func askNodes(ctx context.Context, target hostclient.TargetFunc, nodes []hostclient.Host) map[string]usage.Report {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
@@ -102,7 +102,7 @@ func askNodes(ctx context.Context, target hostclient.TargetFunc, nodes []hostcli
 	for _, result := range hostclient.FanOut(ctx, nodes, hostclient.Limits{Concurrency: 32, Timeout: nodeTimeout}, func(ctx context.Context, node hostclient.Host) (usage.Report, error) {
 		return hostapi.Call(ctx, target(node), usage.ReportRoute, hostapi.None{})
 	}) {
-		if result.Err == nil {
+		if result.Err == nil || errors.Is(result.Err, hostapi.ErrUnsupported) {
 			reports[result.Host.Name] = result.Value
 		}
 	}

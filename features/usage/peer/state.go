@@ -38,9 +38,11 @@ type state struct {
 }
 
 type nodeState struct {
-	Load     usage.Load           `json:"load,omitzero"`
-	Pools    map[string]poolState `json:"pools,omitempty"`
-	Warnings []health.Warning     `json:"warnings,omitempty"`
+	Load  usage.Load           `json:"load,omitzero"`
+	Pools map[string]poolState `json:"pools,omitempty"`
+	// Warnings are shown in the peers' status. Those in Pending must first last longer.
+	Warnings []health.Warning `json:"warnings,omitempty"`
+	Pending  []health.Warning `json:"pending,omitempty"`
 	// Reported is when the node last answered.
 	Reported time.Time `json:"reported,omitzero"`
 }
@@ -99,7 +101,8 @@ func (s *state) next(r round) *state {
 }
 
 func (n nodeState) next(name string, report usage.Report, now time.Time) nodeState {
-	next := nodeState{Load: n.Load, Pools: map[string]poolState{}, Warnings: usage.BoundWarnings(name, report.Warnings), Reported: now}
+	next := nodeState{Load: n.Load, Pools: map[string]poolState{}, Reported: now}
+	next.Warnings, next.Pending = n.nextWarnings(name, report, now)
 	if l := report.Load; l != nil && l.MilliCPU >= 0 && l.MilliCPU < maxMilliCPU && l.MemoryBytes >= 0 && l.MemoryBytes < maxMemoryBytes {
 		next.Load = usage.Load{Time: now, MilliCPU: l.MilliCPU, MemoryBytes: l.MemoryBytes}
 	}

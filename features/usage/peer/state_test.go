@@ -124,7 +124,7 @@ func TestProperty_NodeSpeaksOnlyForItself(t *testing.T) {
 		report := volumeReport(percent(100), space)
 		report.Pools = []usage.PoolReport{{Name: rapid.String().Draw(t, "pool"), Bytes: space}}
 		text := strings.Repeat(rapid.String().Draw(t, "text"), 100)
-		report.Warnings = slices.Repeat([]health.Warning{{Host: "n1", Message: text}}, rapid.IntRange(0, 50).Draw(t, "warnings"))
+		report.Warnings = slices.Repeat([]health.Warning{{Code: health.DiskWorn, Host: "n1", Message: text}}, rapid.IntRange(0, 50).Draw(t, "warnings"))
 		v := newView(new(state).next(roundWith(0, map[string]usage.Report{"n2": report, "unknown": report})), nil)
 		if len(v.snapshot.Volumes) > 0 || len(v.nodeWarnings) != 1 || len(v.nodeWarnings["n2"]) != min(len(report.Warnings), usage.MaxWarnings) {
 			t.Fatalf("got the volumes %v and the warnings %v, want only the bounded warnings of n2", v.snapshot.Volumes, v.nodeWarnings)

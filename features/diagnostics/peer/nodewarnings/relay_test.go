@@ -11,21 +11,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/features/usage"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
-
-var start = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-
-// report is the last one of the node n1.
-type report struct {
-	time     time.Time
-	warnings []health.Warning
-}
-
-func (r report) NodeWarnings() map[string][]health.Warning {
-	return map[string][]health.Warning{"n1": r.warnings}
-}
-func (r report) NodeReportTime(string) time.Time { return r.time }
 
 func oneNode(ready corev1.ConditionStatus) []*corev1.Node {
 	return []*corev1.Node{{
@@ -34,56 +22,15 @@ func oneNode(ready corev1.ConditionStatus) []*corev1.Node {
 	}}
 }
 
-func TestRelay_Histories(t *testing.T) {
-	type step struct {
-		at, reportAge time.Duration
-		// since is when the node says that the warning began.
-		since                    time.Duration
-		cleared, dead, isRemoved bool
-		want                     bool
+func TestRelay_ShowsOnlyReadyNodes(t *testing.T) {
+	worn := health.Warning{Code: health.DiskWorn, Message: "on n1, it is broken", Since: time.Unix(1e9, 0)}
+	reported := map[string][]health.Warning{"n1": {worn, worn}, "removed": {worn}}
+	got := relay(oneNode(corev1.ConditionTrue), reported)
+	if !slices.Equal(health.Messages(got), []string{"on node n1, it is broken"}) || !got[0].Since.Equal(worn.Since) {
+		t.Errorf("got %+v, want the warning of n1 once, with its time", got)
 	}
-	const minute = time.Minute
-	for name, c := range map[string]struct {
-		code  health.Code
-		steps []step
-	}{
-		"hardware":                {health.RAIDDegraded, []step{{want: true}, {at: minute, cleared: true, want: true}, {at: holdTime, cleared: true}}},
-		"brief problem":           {health.BGPFailing, []step{{}, {at: 4 * minute}, {at: 5 * minute, cleared: true}, {at: 6 * minute, since: 6 * minute}}},
-		"lasting problem":         {health.BGPFailing, []step{{at: minute}, {at: lastingAfter, want: true}}},
-		"the peer has restarted":  {health.BGPFailing, []step{{at: time.Hour, want: true}}},
-		"the node's clock is off": {health.TimeNotSynchronized, []step{{since: time.Hour}, {at: lastingAfter, since: time.Hour, want: true}}},
-		"noded restarts": {health.HostLeftovers, []step{
-			{at: time.Hour, want: true}, {at: 62 * minute, cleared: true, want: true}, {at: 63 * minute, since: 62 * minute, want: true},
-		}},
-		"brief problem before an outage": {health.BGPFailing, []step{{}, {at: 10 * minute, reportAge: 10 * minute}}},
-		"silent node":                    {health.DiskWorn, []step{{want: true}, {at: time.Hour, reportAge: time.Hour}}},
-		"dead node":                      {health.DiskWorn, []step{{want: true}, {dead: true}, {cleared: true}}},
-		"removed node":                   {health.DiskWorn, []step{{want: true}, {isRemoved: true}, {cleared: true}}},
-		"known from a Node":              {health.NodePressure, []step{{at: time.Hour}}},
-		"critical component":             {health.ClusterDNSFailing, []step{{at: time.Hour}}},
-		"not a node's code":              {health.QuorumLost, []step{{at: time.Hour}}},
-		"advice":                         {health.DiskUnchecked, []step{{at: time.Hour}}},
-	} {
-		var r relay
-		for i, s := range c.steps {
-			nodes := oneNode(corev1.ConditionTrue)
-			reported := report{start.Add(s.at - s.reportAge), []health.Warning{{Code: c.code, Message: "on n1, it is broken", Since: start.Add(s.since)}}}
-			switch {
-			case s.cleared:
-				reported.warnings = nil
-			case s.dead:
-				nodes = oneNode(corev1.ConditionUnknown)
-			case s.isRemoved:
-				nodes = nil
-			}
-			var want []string
-			if s.want {
-				want = []string{"on node n1, it is broken"}
-			}
-			if got := health.Messages(r.update(nodes, reported, start.Add(s.at))); !slices.Equal(got, want) {
-				t.Errorf("%s, step %d: got %q, want %q", name, i, got, want)
-			}
-		}
+	if got := relay(oneNode(corev1.ConditionUnknown), reported); len(got) > 0 {
+		t.Errorf("got %+v for a dead node, want nothing", got)
 	}
 }
 
@@ -99,21 +46,18 @@ func TestProperty_NodeControlsOnlyBoundedTextAboutItself(t *testing.T) {
 		}
 	})
 	property.Check(t, 30, func(t *rapid.T) {
-		var r relay
-		for range 3 {
-			reported := append([]health.Warning{{Code: health.DiskErrors}}, rapid.SliceOfN(warning, 0, 40).Draw(t, "warnings")...)
-			got := r.update(oneNode(corev1.ConditionTrue), report{start, reported}, start)
-			if len(got) == 0 || len(got) > maxPerNode {
-				t.Fatalf("got %d warnings, want 1 to %d", len(got), maxPerNode)
+		reported := append([]health.Warning{{Code: health.DiskErrors}}, rapid.SliceOfN(warning, 0, 40).Draw(t, "warnings")...)
+		got := relay(oneNode(corev1.ConditionTrue), map[string][]health.Warning{"n1": usage.BoundWarnings("n1", reported)})
+		if len(got) == 0 || len(got) > usage.MaxWarnings {
+			t.Fatalf("got %d warnings, want 1 to %d", len(got), usage.MaxWarnings)
+		}
+		for _, w := range got {
+			definition, _ := health.Lookup(w.Code)
+			if definition.Relay == health.RelayNever || w.Host != "n1" || !w.Relayed || w.Severity != definition.Severity || w.NextStep != definition.NextStep {
+				t.Fatalf("got %+v, want a relayed warning of n1 with the catalog's fields", w)
 			}
-			for _, w := range got {
-				definition, _ := health.Lookup(w.Code)
-				if definition.Relay == health.RelayNever || w.Host != "n1" || !w.Relayed || w.Severity != definition.Severity || w.NextStep != definition.NextStep {
-					t.Fatalf("got %+v, want a relayed warning of n1 with the catalog's fields", w)
-				}
-				if all := w.Subject + w.Message; all != health.Printable(all) || len(all) > maxMessageBytes+maxSubjectBytes+20 || w.Since.After(start) {
-					t.Fatalf("got %+v, want short and printable text, and no time in the future", w)
-				}
+			if all := w.Subject + w.Message; all != health.Printable(all) || len(all) > 700 || !w.Since.IsZero() {
+				t.Fatalf("got %+v, want short and printable text, and not the node's time", w)
 			}
 		}
 	})
