@@ -51,9 +51,10 @@ func (c *smartChecker) check(ctx context.Context, now time.Time) (warnings []hea
 	}
 	states := make(map[disk]smartState, len(disks))
 	for _, d := range disks {
+		// A disk that is left asleep from the start would never be checked, and a restart of noded would end its warnings.
 		state := c.states[d]
-		if !now.Before(state.due) && !d.isSuspended() {
-			report, err := query(ctx, d)
+		if wake := state.due.IsZero(); wake || !now.Before(state.due) && !d.isSuspended() {
+			report, err := query(ctx, d, wake)
 			state = state.after(report, err, now)
 		}
 		states[d] = state
@@ -99,11 +100,11 @@ func (s smartState) warnings(d disk) (warnings []health.Warning) {
 	return warnings
 }
 
-// query returns errAsleep instead of waking a disk.
-func query(ctx context.Context, d disk) (*smartReport, error) {
+// query returns errAsleep instead of waking a disk, unless wake is set.
+func query(ctx context.Context, d disk, wake bool) (*smartReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, smartTimeout)
 	defer cancel()
-	out, runErr := smartctl.Run(ctx, smartctlArguments(d)...)
+	out, runErr := smartctl.Run(ctx, smartctlArguments(d, wake)...)
 	// The other exit codes are bit masks, which are also set for a disk that has answered with bad values.
 	switch code := hosttool.Code(runErr); {
 	case code == exitAsleep:
@@ -124,8 +125,12 @@ func query(ctx context.Context, d disk) (*smartReport, error) {
 	return nil, errors.New("SMART is switched off or not supported, as behind most RAID controllers")
 }
 
-func smartctlArguments(d disk) []string {
-	args := []string{"--json", "--device=" + d.deviceType, fmt.Sprintf("--nocheck=standby,%d", exitAsleep), "--info", "--health", "--attributes"}
+func smartctlArguments(d disk, wake bool) []string {
+	skipIf := fmt.Sprintf("standby,%d", exitAsleep)
+	if wake {
+		skipIf = "never"
+	}
+	args := []string{"--json", "--device=" + d.deviceType, "--nocheck=" + skipIf, "--info", "--health", "--attributes"}
 	switch d.deviceType {
 	case "sat":
 		args = append(args, "--log=ssd")

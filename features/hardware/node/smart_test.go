@@ -83,7 +83,7 @@ func TestSMART_Findings(t *testing.T) {
 	}
 }
 
-func TestSMART_QueriesOnlyLocalDisksThatRun(t *testing.T) {
+func TestSMART_QueriesOnlyLocalDisksAndWakesThemOnce(t *testing.T) {
 	h := newFakeHost(t)
 	h.addDisk("sda", "ata1", "ATA     ", "A")
 	h.addDisk("sdb", "port-0:0", "EXAMPLE", "B")
@@ -94,8 +94,14 @@ func TestSMART_QueriesOnlyLocalDisksThatRun(t *testing.T) {
 	h.write(h.addDisk("sdg", "ata3", "ATA", "G"), map[string]string{"size": "0"})
 	h.write("class/nvme", map[string]string{"nvme0/transport": "pcie", "nvme1/transport": "tcp"})
 	h.answer(0, passed)
-	wantWarnings(t, (&smartChecker{sysfs: h.sysfs}).check(t.Context(), time.Now()))
-	const want = `--json --device=sat --nocheck=standby,3 --info --health --attributes --log=ssd /dev/sda
+	checker, now := smartChecker{sysfs: h.sysfs}, time.Now()
+	wantWarnings(t, checker.check(t.Context(), now))
+	wantWarnings(t, checker.check(t.Context(), now.Add(smartInterval)))
+	const want = `--json --device=sat --nocheck=never --info --health --attributes --log=ssd /dev/sda
+--json --device=scsi --nocheck=never --info --health --attributes --log=ssd --log=error /dev/sdb
+--json --device=sat --nocheck=never --info --health --attributes --log=ssd /dev/sdf
+--json --device=nvme --nocheck=never --info --health --attributes /dev/nvme0
+--json --device=sat --nocheck=standby,3 --info --health --attributes --log=ssd /dev/sda
 --json --device=scsi --nocheck=standby,3 --info --health --attributes --log=ssd --log=error /dev/sdb
 --json --device=nvme --nocheck=standby,3 --info --health --attributes /dev/nvme0`
 	if got := strings.Join(h.calls(), ""); got != want {
