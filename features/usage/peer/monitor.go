@@ -236,5 +236,5 @@ func (v *view) hasSameProblems(other *view) bool {
 			return false
 		}
 	}
-	return slices.EqualFunc(v.warnings, other.warnings, same)
+	return len(v.nodeWarnings) == len(other.nodeWarnings) && slices.EqualFunc(v.warnings, other.warnings, same)
 }

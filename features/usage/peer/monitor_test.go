@@ -217,6 +217,9 @@ func TestMonitor_RollbackLeavesNoWarningBehind(t *testing.T) {
 	if m.step(t.Context(), nil); len(m.NodeWarnings()) > 0 {
 		t.Errorf("got %v under a leader without the route, want no warning", m.NodeWarnings())
 	}
+	if s, err := m.files.readState(); err != nil || s.Format != format || len(s.Nodes) > 0 {
+		t.Errorf("got the saved state %+v and the error %v, want an empty one", s, err)
+	}
 }
 
 func TestMonitor_HistoryOfADeadNodeIsKeptAndCopied(t *testing.T) {
