@@ -38,9 +38,11 @@ type state struct {
 }
 
 type nodeState struct {
-	Load     usage.Load           `json:"load,omitzero"`
-	Pools    map[string]poolState `json:"pools,omitempty"`
-	Warnings []health.Warning     `json:"warnings,omitempty"`
+	Load  usage.Load           `json:"load,omitzero"`
+	Pools map[string]poolState `json:"pools,omitempty"`
+	// Warnings are shown in the peers' status. Those in Pending must first last longer.
+	Warnings []health.Warning `json:"warnings,omitempty"`
+	Pending  []health.Warning `json:"pending,omitempty"`
 	// Reported is when the node last answered.
 	Reported time.Time `json:"reported,omitzero"`
 }
@@ -99,14 +101,15 @@ func (s *state) next(r round) *state {
 }
 
 func (n nodeState) next(name string, report usage.Report, now time.Time) nodeState {
-	next := nodeState{Load: n.Load, Pools: map[string]poolState{}, Warnings: usage.BoundWarnings(name, report.Warnings), Reported: now}
+	next := nodeState{Load: n.Load, Pools: map[string]poolState{}, Reported: now}
+	next.Warnings, next.Pending = n.nextWarnings(name, report, now)
 	if l := report.Load; l != nil && l.MilliCPU >= 0 && l.MilliCPU < maxMilliCPU && l.MemoryBytes >= 0 && l.MemoryBytes < maxMemoryBytes {
 		next.Load = usage.Load{Time: now, MilliCPU: l.MilliCPU, MemoryBytes: l.MemoryBytes}
 	}
 	for _, p := range report.Pools[:min(len(report.Pools), maxPools)] {
 		switch pool, known := n.Pools[p.Name]; {
 		case p.Bytes.IsValid() && disks.CheckPool(p.Name) == nil:
-			level := pool.Bytes.Next(now, p.Bytes)
+			level := pool.Bytes.NextAllocated(now, p.Bytes)
 			next.Pools[p.Name] = poolState{Bytes: level, LowSince: since(level.Low, pool.LowSince, now)}
 		case p.Failing && known:
 			next.Pools[p.Name] = pool
@@ -145,7 +148,7 @@ func (s *state) nextVolumes(r round) map[string]volumeState {
 		for _, report := range r.reports[node].Volumes {
 			key := report.Namespace + "/" + report.Name
 			use := r.claims[key]
-			if !slices.Contains(use.nodes, node) || !report.Bytes.IsValid() || measured[use.UID] {
+			if _, isUser := slices.BinarySearch(use.nodes, node); !isUser || !report.Bytes.IsValid() || measured[use.UID] {
 				continue
 			}
 			measured[use.UID] = true

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/features/usage"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
@@ -39,9 +40,6 @@ func codes(warnings []health.Warning) string {
 }
 
 func TestState_WarningsFollowTheLevels(t *testing.T) {
-	pool := func(s usage.Space, failing bool) usage.Report {
-		return usage.Report{Pools: []usage.PoolReport{{Name: "fast", Bytes: s, Failing: failing}}}
-	}
 	s, none := &state{}, usage.Space{}
 	for i, step := range []struct {
 		report usage.Report
@@ -56,13 +54,40 @@ func TestState_WarningsFollowTheLevels(t *testing.T) {
 		{volumeReport(percent(60), percent(100)), "volume-full"},
 		{volumeReport(usage.Space{Used: -1, Available: 5}, none), "volume-full"},
 		{volumeReport(percent(60), percent(10)), ""},
-		{pool(percent(95), false), "storage-pool-filling-up"},
-		{pool(none, true), "storage-pool-filling-up"},
-		{pool(percent(70), false), ""},
 	} {
 		s = s.next(roundWith(i, map[string]usage.Report{"n1": step.report}))
 		if got := codes(s.warnings()); got != step.want {
 			t.Errorf("step %d: got %q, want %q", i, got, step.want)
+		}
+	}
+}
+
+func TestState_PoolWarnsOnlyAboutGrowth(t *testing.T) {
+	for name, c := range map[string]struct {
+		// used returns a percentage, or -1 if the pool cannot be measured.
+		used            func(minute int64) int64
+		during, finally bool
+	}{
+		"allocated on purpose":   {used: func(m int64) int64 { return 95 * min(m, 1) }},
+		"allocated completely":   {used: func(m int64) int64 { return 100 * min(m, 1) }},
+		"grows, then stops":      {used: func(m int64) int64 { return 70 + min(m, 22) }, during: true},
+		"grows until it is full": {used: func(m int64) int64 { return min(70+m, 100) }, during: true, finally: true},
+		"grows, then fails": {used: func(m int64) int64 {
+			if m > 15 {
+				return -1
+			}
+			return 70 + m
+		}, during: true, finally: true},
+	} {
+		s, warned := &state{}, []bool{}
+		for m := range 120 {
+			used := c.used(int64(m))
+			report := usage.Report{Pools: []usage.PoolReport{{Name: "fast", Bytes: percent(used), Failing: used < 0}}}
+			s = s.next(roundWith(m, map[string]usage.Report{"n1": report}))
+			warned = append(warned, codes(s.warnings()) == "storage-pool-filling-up")
+		}
+		if during, finally := slices.Contains(warned, true), warned[len(warned)-1]; during != c.during || finally != c.finally {
+			t.Errorf("%s: got a warning at some time: %t, and at the end: %t, want %t and %t", name, during, finally, c.during, c.finally)
 		}
 	}
 }
@@ -99,7 +124,7 @@ func TestProperty_NodeSpeaksOnlyForItself(t *testing.T) {
 		report := volumeReport(percent(100), space)
 		report.Pools = []usage.PoolReport{{Name: rapid.String().Draw(t, "pool"), Bytes: space}}
 		text := strings.Repeat(rapid.String().Draw(t, "text"), 100)
-		report.Warnings = slices.Repeat([]health.Warning{{Host: "n1", Message: text}}, rapid.IntRange(0, 50).Draw(t, "warnings"))
+		report.Warnings = slices.Repeat([]health.Warning{{Code: health.DiskWorn, Host: "n1", Message: text}}, rapid.IntRange(0, 50).Draw(t, "warnings"))
 		v := newView(new(state).next(roundWith(0, map[string]usage.Report{"n2": report, "unknown": report})), nil)
 		if len(v.snapshot.Volumes) > 0 || len(v.nodeWarnings) != 1 || len(v.nodeWarnings["n2"]) != min(len(report.Warnings), usage.MaxWarnings) {
 			t.Fatalf("got the volumes %v and the warnings %v, want only the bounded warnings of n2", v.snapshot.Volumes, v.nodeWarnings)
@@ -110,6 +135,23 @@ func TestProperty_NodeSpeaksOnlyForItself(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestState_EachNodeOfASharedVolumeCanMeasureIt(t *testing.T) {
+	meta, nodes := metav1.ObjectMeta{Namespace: "shop", Name: "data"}, []string{"n3", "n2", "", "n1", "n2"}
+	volume := corev1.Volume{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}
+	var pods []*corev1.Pod
+	for _, node := range nodes {
+		pods = append(pods, &corev1.Pod{ObjectMeta: meta, Spec: corev1.PodSpec{NodeName: node, Volumes: []corev1.Volume{volume}}})
+	}
+	claims := findClaimUses([]*corev1.PersistentVolumeClaim{{ObjectMeta: meta}}, nil, podtable.FromPods(pods))
+	for _, node := range []string{"n1", "n2", "n3", "n4"} {
+		r := roundWith(0, map[string]usage.Report{node: volumeReport(percent(100), usage.Space{})})
+		r.claims = claims
+		if got, want := len(new(state).next(r).warnings()) == 1, slices.Contains(nodes, node); got != want {
+			t.Errorf("%s: got a warning: %t, want %t", node, got, want)
+		}
+	}
 }
 
 func TestClaim_NextStep(t *testing.T) {

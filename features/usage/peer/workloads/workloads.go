@@ -33,6 +33,8 @@ const (
 const (
 	maxRecords      = 5000
 	maxNewSuspected = 1000
+	// maxRecordsOfNamespace keeps one tenant from using up the records of all others.
+	maxRecordsOfNamespace = 250
 )
 
 const kindDeployment, kindStatefulSet, kindDaemonSet, kindPod = "deployment", "statefulset", "daemonset", "pod"
@@ -46,8 +48,8 @@ type Cluster struct {
 	DaemonSets   []*appsv1.DaemonSet
 	ReplicaSets  appslisters.ReplicaSetLister
 	Pods         []*podtable.Row
-	// DownNodes has the names of the nodes that are not Ready.
-	DownNodes sets.Set[string]
+	// OffNodes has the names of the nodes that are switched off on purpose, and DownNodes those of the others that are not Ready.
+	OffNodes, DownNodes sets.Set[string]
 }
 
 // State has a record for each workload that is in trouble, by the subject of its warning. It is never modified, and survives
@@ -78,10 +80,17 @@ type workload struct {
 // Next returns the state after a check.
 func (s State) Next(c Cluster, now time.Time) State {
 	troubled, next := findTroubledPods(c, now), State{}
-	room, newSuspected := maxRecords-len(s), 0
+	room, newSuspected, ofNamespace := maxRecords-len(s), 0, map[string]int{}
+	for subject := range s {
+		namespace, _, _ := strings.Cut(subject, "/")
+		ofNamespace[namespace]++
+	}
 	for subject, w := range c.candidates(s, troubled) { // The random order gives each workload its turn within the limits.
 		pods := troubled[subject]
 		r, known := s[subject]
+		if !known && ofNamespace[w.GetNamespace()] >= maxRecordsOfNamespace {
+			continue
+		}
 		if !known && len(pods.suspects) > 0 {
 			newSuspected++
 		}
@@ -95,6 +104,7 @@ func (s State) Next(c Cluster, now time.Time) State {
 			next[subject] = r
 			if !known {
 				room--
+				ofNamespace[w.GetNamespace()]++
 			}
 		}
 	}
@@ -145,9 +155,21 @@ func (w workload) lacksPods(excused int32) bool {
 	return 2*(int64(w.available)+int64(excused)) < int64(w.desired)
 }
 
+// excused returns how many of the missing pods count as available. A DaemonSet lacks the pod of each absent node by design.
+// The pods of other workloads should run elsewhere, and a node's warning does not say which of them cannot.
+func (w workload) excused(pods troubledPods) int32 {
+	switch {
+	case w.kind != kindDaemonSet:
+		return 0
+	case w.available == 0:
+		return pods.onOffNodes
+	}
+	return pods.onOffNodes + pods.onDownNodes
+}
+
 func (r record) next(w workload, pods troubledPods, now time.Time) record {
 	switch {
-	case !w.lacksPods(pods.onDownNodes):
+	case !w.lacksPods(w.excused(pods)):
 		r.Unavailable, r.MostAvailable = 0, 0
 	case w.available > r.MostAvailable: // It is making progress, as a StatefulSet does that starts one pod after another.
 		r.Unavailable, r.MostAvailable = 1, w.available
