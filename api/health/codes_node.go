@@ -91,7 +91,7 @@ var (
 		Page:     "operate/containerd.md",
 	})
 	PodSandboxesFailing = define(Definition{
-		Code: "pod-sandboxes-failing", Severity: SeverityWarning, Relay: RelayIfLasting,
+		Code: "pod-sandboxes-failing", Severity: SeverityWarning,
 		Title:    "Several pods in a row have failed to start",
 		NextStep: "Read the Events of those pods and `journalctl -u containerd`.",
 		Page:     "troubleshoot/troubleshooting-pods.md",
@@ -133,7 +133,7 @@ var (
 		Page:     "networking/dns.md#check-the-settings",
 	})
 	LogForwardingFailing = define(Definition{
-		Code: "log-forwarding-failing", Severity: SeverityWarning,
+		Code: "log-forwarding-failing", Severity: SeverityWarning, Relay: RelayIfLasting,
 		Title:    "A node cannot forward container logs to the syslog server",
 		NextStep: "Check that the server in `containerLogSyslog` runs, and that the node reaches it. The node then sends the lines that its log files still have.",
 		Page:     "operate/log-forwarding.md#if-the-server-is-down",

@@ -36,7 +36,7 @@ type Server struct {
 func (s Server) Feature() feature.Feature {
 	return feature.Feature{Routes: []hostapi.Handler{
 		hostapi.Handle(inspectapi.StatusRoute, limit(4, s.status)),
-		hostapi.Handle(inspectapi.WhyRoute, limit(4, s.Why)),
+		hostapi.Handle(inspectapi.WhyRoute, limit(4, s.why)),
 		hostapi.Handle(inspectapi.WhatifRoute, limit(2, s.Whatif)),
 		hostapi.Handle(inspectapi.WarningsRoute, limit(4, s.Warnings)),
 		hostapi.Handle(inspectapi.ReportRoute, limit(1, s.report)),

@@ -21,15 +21,18 @@ func (s Server) status(ctx context.Context, _ hostapi.None) (peer.Status, error)
 	if err != nil {
 		return peer.Status{}, err
 	}
-	texts := freeTexts(&status)
+	s.redact(ctx, freeTexts(&status))
+	return status, nil
+}
+
+func (s Server) redact(ctx context.Context, texts []*string) {
 	if len(texts) == 0 {
-		return status, nil
+		return
 	}
 	redactor, err := s.Redactor(ctx)
 	for _, text := range texts {
 		*text = redactText(redactor, err, *text)
 	}
-	return status, nil
 }
 
 func redactText(redactor *redact.Redactor, redactorErr error, text string) string {
