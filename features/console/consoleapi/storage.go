@@ -11,6 +11,8 @@ type Volumes struct {
 	Pools   []Pool   `json:"pools,omitempty"`
 	Backups *Backups `json:"backups,omitempty"`
 	Trash   *Trash   `json:"trash,omitempty"`
+	// BackupsKnown is set if a PVC without LastBackup has never been saved.
+	BackupsKnown bool `json:"backupsKnown,omitempty"`
 }
 
 // Volume is a PVC.

@@ -116,6 +116,7 @@ func (b *builder) addVolumes(ctx context.Context) {
 	slices.SortFunc(volumes.Items, func(x, y consoleapi.Volume) int {
 		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(x.Name, y.Name))
 	})
+	volumes.BackupsKnown = len(volumes.Items) > 0 && b.backupStatus(ctx) != nil
 	if !b.site {
 		// The trash names a PVC's namespace only by name, so it could hold the volumes of an earlier team.
 		b.deny(denySite("the pools and the trash"))

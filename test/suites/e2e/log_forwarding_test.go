@@ -98,7 +98,7 @@ func TestLogForwarding_SurvivesARestartAndADeletion(t *testing.T) {
 	await(pattern, len(stream.find(pattern))+3)
 
 	eventually(t, time.Minute, "the container is told to crash", func() error {
-		_, err := tryIn(i, "touch /var/lib/noded/pods/"+kubectl(t, "-n", ns, "get", "pod", "counter", "-o", "jsonpath={.metadata.uid}")+"/volumes/kubernetes.io~empty-dir/scratch/stop")
+		_, err := tryIn(i, "touch /var/lib/kubelet/pods/"+kubectl(t, "-n", ns, "get", "pod", "counter", "-o", "jsonpath={.metadata.uid}")+"/volumes/kubernetes.io~empty-dir/scratch/stop")
 		return err
 	})
 	kubectl(t, "-n", ns, "wait", "pod/counter", "--for=jsonpath={.status.phase}=Failed", "--timeout=1m")

@@ -25,7 +25,7 @@ backupDirectory: {peer: %[2]s, path: /var/backups/notify}
  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 320Mi}}}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: writer}, spec: {terminationGracePeriodSeconds: 1, volumes: [{name: data, persistentVolumeClaim: {claimName: data}}],
- containers: [{name: c, image: "tripod.local/postgres:1", command: [sleep, infinity], volumeMounts: [{name: data, mountPath: /data}]}]}}`
+ containers: [{name: c, image: "tripod.local/client:1", command: [sleep, infinity], volumeMounts: [{name: data, mountPath: /data}]}]}}`
 	mailOutage = 5 * time.Minute
 )
 
@@ -38,7 +38,7 @@ type site struct {
 }
 
 func TestNotifications(t *testing.T) {
-	bed := testbed.New(t, testbed.Spec{Name: "notify", Peers: 3, Bare: 1, Images: []string{"postgres"}, WaitLimit: 5 * time.Minute})
+	bed := testbed.New(t, testbed.Spec{Name: "notify", Peers: 3, Bare: 1, Images: []string{"client"}, WaitLimit: 5 * time.Minute})
 	s := site{Testbed: bed, receiver: bed.Host(4)}
 	s.inbox = s.mails
 	s.setUp(t)
@@ -237,7 +237,7 @@ func (s site) testFullPVC(t *testing.T) {
 	s.check(t, incident{
 		witness: s.Leader(t), code: health.VolumeFull, where: "default/data",
 		cause: func() {
-			operator.Run(t, "kubectl exec writer -- sh -c 'head -c 320M /dev/zero >/data/file; sync /data/file'")
+			operator.ExpectFailure(t, "kubectl exec writer -- dd if=/dev/zero of=/data/file bs=1M count=400 conv=fsync", "No space left")
 		},
 		mend: func() { operator.Run(t, "kubectl exec writer -- rm /data/file") },
 	})

@@ -75,7 +75,7 @@ function nodesPanel({nodes = [], more}) {
 
 function risksPanel(page) {
   const {risks} = page.hosts;
-  return risks?.messages && panel('risks', 'Hosts that a replicated workload depends on', checked(page, risks.checked), html('div', {class: 'text'}, bullets(risks.messages)));
+  return risks?.messages && panel('risks', 'Single points of failure', checked(page, risks.checked), html('div', {class: 'text'}, bullets(risks.messages)));
 }
 
 function hostsView(page, stale) {

@@ -13,7 +13,7 @@ function fillColumn(page, width) {
 
 function backupColumn(page) {
   const cell = ({backup, lastBackup}) => [
-    lastBackup ? ago(page, lastBackup) : muted(backup || page.volumes.backups ? 'Never' : 'Not known'),
+    lastBackup ? ago(page, lastBackup) : muted(backup || page.volumes.backupsKnown ? 'Never' : 'Not known'),
     backup && backup !== 'saved' && html('div', {}, badge(BACKUP_LEVELS[backup] ?? 'info', backup === 'failed' ? 'The last attempt failed' : capitalize(backup))),
   ];
   return {title: 'Last good backup', width: 18, value: volume => Date.parse(volume.lastBackup) || 0, cell};
