@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"time"
@@ -17,7 +18,24 @@ import (
 const maxFormerPeers = 8
 
 // Reload reads controld.yaml again, and makes its edits the site's values. What cannot be stored now is stored later.
+// It also fails for a file that exists but may not be read, because that could hold a new credential.
 func (m *Manager) Reload(ctx context.Context) error {
+	if err := m.reload(ctx); err != nil {
+		return err
+	}
+	return checkPermissions(m.resolve().lines)
+}
+
+func checkPermissions(lines siteconfig.Lines) error {
+	forbidden := maps.Clone(lines)
+	maps.DeleteFunc(forbidden, func(_ string, line siteconfig.Line) bool { return !errors.Is(line.Err, fs.ErrPermission) })
+	if err := lineErrors(forbidden); err != nil {
+		return fmt.Errorf("the site keeps its earlier copy of a file: %w; let the user controld read the file, or delete it", err)
+	}
+	return nil
+}
+
+func (m *Manager) reload(ctx context.Context) error {
 	if m.path == "" {
 		return nil
 	}
@@ -58,7 +76,7 @@ func (m *Manager) ReloadIfEdited(ctx context.Context) error {
 	if haveSameSettings(file.Lines(), m.resolve().lines) {
 		return nil
 	}
-	return m.Reload(ctx)
+	return m.reload(ctx)
 }
 
 func haveSameSettings(a, b siteconfig.Lines) bool {
