@@ -128,8 +128,8 @@ func withSelector(c *cobra.Command, selector *notify.Selector) *cobra.Command {
 		codes = append(codes, string(d.Code))
 	}
 	c.Args, c.ValidArgsFunction = cobra.ExactArgs(1), cli.Values(codes...)
-	c.Flags().StringVar(&selector.Host, "host", "", "only the warnings of the host with this `name`")
-	c.Flags().StringVar(&selector.Subject, "subject", "", "only the warnings with this `subject`, such as NAMESPACE/NAME of a PVC")
+	c.Flags().StringVar(&selector.Host, "host", "", "only the warnings of this host")
+	c.Flags().StringVar(&selector.Subject, "subject", "", "only the warnings with this subject, such as NAMESPACE/NAME of a PVC")
 	return cli.Changing(c)
 }
 

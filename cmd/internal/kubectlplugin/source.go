@@ -42,6 +42,9 @@ func (s apiSource) Why(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
 	if hasStatus(err, http.StatusForbidden) {
 		why, err = hostapi.Call(ctx, s, inspectapi.NamespacedWhyRoute, q)
 	}
+	if hasStatus(err, http.StatusForbidden) && strings.Contains(err.Error(), "in the namespace") {
+		return why, fmt.Errorf("%s; ask an administrator for the role view there, or for the ClusterRole %s", statusMessage(err), inspectapi.ViewerRole)
+	}
 	return why, explainError(err)
 }
 

@@ -30,11 +30,8 @@ const (
 	maxWideSearchPause = 3 * time.Minute
 )
 
-// logsRoute only decodes the query. It is not in the table of the daemons' routes.
-var logsRoute hostapi.Route[consoleapi.LogQuery, hostapi.Raw]
-
 func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
-	q, err := logsRoute.Decode(r)
+	q, err := hostapi.Route[consoleapi.LogQuery, hostapi.Raw]{}.Decode(r)
 	search := podlogsapi.Query{
 		Namespace: q.Namespace, Kind: strings.ToLower(q.Kind), Name: q.Name, Grep: q.Grep, Newest: true, Tail: maxLogLines,
 		Since: max(1, time.Now().Add(-cmp.Or(q.Since, time.Hour).Abs()).UnixNano()),

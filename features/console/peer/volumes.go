@@ -92,7 +92,7 @@ func (b *builder) readVolumes(ctx context.Context) (visible []claim) {
 			c := &visible[i]
 			c.Fill = new(fillOf(v.Fill))
 			if percent := 100 * float64(v.UsedBytes) / float64(max(v.CapacityBytes, 1)); percent >= nearlyFullPercent && c.Level != consoleapi.LevelCritical {
-				c.Level, c.problem = consoleapi.LevelWarning, fmt.Sprintf("is %.0f%% full", percent)
+				c.Level, c.problem = consoleapi.LevelWarning, fmt.Sprintf("is %d%% full", int(percent))
 			}
 		}
 	}

@@ -80,10 +80,12 @@ func (a *Archive) saveRecords() {
 	a.mu.Unlock()
 	var firstErr error
 	for _, p := range unsaved {
-		firstErr = cmp.Or(firstErr, a.saveIdentity(p))
+		err := a.saveIdentity(p)
+		firstErr = cmp.Or(firstErr, err)
 	}
 	for _, r := range unsynced {
-		firstErr = cmp.Or(firstErr, a.sync(r))
+		err := a.sync(r)
+		firstErr = cmp.Or(firstErr, err)
 	}
 	if firstErr != nil {
 		a.cfg.Log.Warn("cannot save the namespaces and exit codes of containers, so a restart can lose them; retrying", "err", firstErr)

@@ -21,6 +21,9 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 		if p.path() == "features/backup/transfer" {
 			return false
 		}
+		if p.path() == "features/console/localserver" { // It runs on a workstation, and its own tests check its token.
+			return false
+		}
 		// The images, the examples and `controld scheduler`, which runs only on request, are not part of the daemons.
 		return !strings.HasPrefix(p.path(), "packaging/") && !strings.HasPrefix(p.path(), "examples/") && p.path() != "scheduling/standalone" &&
 			(slices.Contains(p.Imports, "net/http") || p.path() == "cmd/controld/daemon" || p.path() == "cmd/noded/daemon")
