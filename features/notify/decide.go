@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,6 +24,8 @@ const (
 	relayWarmUpTime = 15 * time.Minute
 	// consequenceWindow is how long after a host's loss a warning without a host may still follow from it.
 	consequenceWindow = 20 * time.Minute
+	// noticeTime is the longest that the leader may take to notice a lost host or planned work.
+	noticeTime = 3 * time.Minute
 	// recoveryTime is how long a consequence may outlast its cause, and how long a host may take to start.
 	recoveryTime = 5 * time.Minute
 	// coldStartWindow is the time after a start in which the checks notice a host that has not started.
@@ -80,6 +83,8 @@ type State struct {
 	// Ended has the recent ends, to recognize a warning that flaps.
 	Ended       map[string]time.Time `json:"ended,omitempty"`
 	LastSummary time.Time            `json:"lastSummary,omitzero"`
+	// WorkBegan is when the planned work began that is running or has just ended.
+	WorkBegan time.Time `json:"workBegan,omitzero"`
 }
 
 // Announcement is a warning whose beginning was announced, and whose end was not.
@@ -198,7 +203,9 @@ func problems(warnings []health.Warning) map[string]health.Warning {
 // track updates the ages of the problems and of the outages.
 func (d *Decider) track(o Observation, current map[string]health.Warning) {
 	if o.Work.Running {
-		d.lastWork = o.Now
+		d.lastWork, d.state.WorkBegan = o.Now, cmp.Or(d.state.WorkBegan, o.Now.UTC())
+	} else if o.Now.Sub(d.lastWork) >= recoveryTime {
+		d.state.WorkBegan = time.Time{}
 	}
 	for key, w := range current {
 		if _, known := d.firstSeen[key]; !known {
@@ -301,7 +308,7 @@ func (d *Decider) explain(key string, w health.Warning, recentHost string, now t
 		return canFollow && d.outages[w.Host] != nil
 	}
 	if isWorkload(w.Code) { // It may have another cause, and a lost host does not say which workloads stay down. So it only waits.
-		return recentHost != "" && now.Sub(d.firstSeen[key]) < consequenceWindow
+		return recentHost != "" && now.Sub(d.firstSeen[key]) < consequenceWindow && !d.precedesOutages(w)
 	}
 	host := d.state.Explained[key]
 	if host == "" && (canFollow || w.Code == health.BackupFailing) {
@@ -316,6 +323,20 @@ func (d *Decider) explain(key string, w health.Warning, recentHost string, now t
 		d.state.Explained[key] = host
 	}
 	return host != ""
+}
+
+// failedBefore reports whether w is about a workload that was already failing at t.
+func failedBefore(w health.Warning, t time.Time) bool {
+	return isWorkload(w.Code) && !w.Since.IsZero() && t.Sub(w.Since) > noticeTime
+}
+
+func (d *Decider) precedesOutages(w health.Warning) bool {
+	for _, o := range d.outages {
+		if !failedBefore(w, o.began) {
+			return false
+		}
+	}
+	return true
 }
 
 // isDue reports whether w has settled, and neither planned work, a start nor a silence holds it back.
@@ -336,7 +357,7 @@ func (d *Decider) isDue(key string, w health.Warning, o Observation) bool {
 	case !isConsequence(w.Code):
 		return true
 	case working:
-		return age >= plannedDelay(w)
+		return age >= plannedDelay(w) || failedBefore(w, d.state.WorkBegan)
 	}
 	return !starting
 }

@@ -126,6 +126,22 @@ func TestDecide_DeadHostHidesNoOtherProblem(t *testing.T) {
 	s.expect("began node-not-ready", "began peer-disk-full backup-failing", "began workload-failing")
 }
 
+func TestDecide_EarlierFailureOfAWorkloadDoesNotWait(t *testing.T) {
+	for _, work := range []PlannedWork{{}, {Running: true, Restarting: map[string]bool{"h2": true}}} {
+		s := newSite(t)
+		earlier, later := workload, workload.WithSubject("shop/deployment/cart")
+		earlier.Since, later.Since = s.Now.Add(-4*time.Minute), s.Now
+		s.Work = work
+		s.run(4*time.Minute, nodeDown)
+		s.failover()
+		s.sent = nil
+		s.run(time.Minute, nodeDown, later)
+		s.expect()
+		s.run(time.Minute, nodeDown, later, earlier)
+		s.expect("began workload-failing")
+	}
+}
+
 func TestDecide_PlannedWork(t *testing.T) {
 	s := newSite(t)
 	s.Work = PlannedWork{Running: true, Restarting: map[string]bool{"h2": true}}

@@ -155,7 +155,8 @@ func searchLogs(ctx context.Context, peer hostapi.Target, q podlogsapi.Query, pr
 	case printer.isCut:
 		fmt.Fprintln(notes, "There are more lines. To see them, raise --limit-bytes.")
 	case containers == 0:
-		fmt.Fprintf(notes, "No node that answered has logs of such a container in the namespace %s. Check the name; old logs expire.\n", q.Namespace)
+		fmt.Fprintf(notes, "No node that answered has logs of such a container in the namespace %s. Check the name and --since.\n"+
+			"Logs from before the namespace was recreated or restored are only for root, in /var/log/pods-ended on the nodes.\n", q.Namespace)
 	case printer.count == 0:
 		fmt.Fprintf(notes, "No line matches in the logs of %s.\n", cli.Plural(containers, "container"))
 	}

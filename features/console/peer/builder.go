@@ -161,7 +161,7 @@ func (b *builder) selected(namespace string, resource consoleapi.Resource) bool 
 func (b *builder) denyUnlistable(resources ...consoleapi.Resource) {
 	namespaces := []string{b.query.Namespace}
 	if b.query.Namespace == "" {
-		namespaces = slices.Collect(maps.Keys(b.rights.namespaces))
+		namespaces = slices.Collect(maps.Keys(b.namespaces))
 	}
 	for _, namespace := range namespaces {
 		var missing []string

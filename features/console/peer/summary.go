@@ -66,7 +66,7 @@ func (b *builder) summarize(warnings []health.Warning) {
 		s.Verdict, s.Headline = consoleapi.LevelUnknown, "Not everything could be checked"
 	case b.site:
 		s.Verdict, s.Headline = consoleapi.LevelOK, "No problems found"
-	case len(b.rights.namespaces) == 0:
+	case len(b.namespaces) == 0:
 		s.Verdict, s.Headline = consoleapi.LevelUnknown, "You may not see any namespace"
 	default:
 		s.Verdict, s.Headline = consoleapi.LevelOK, "No problems found in what you may see"

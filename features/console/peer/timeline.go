@@ -59,7 +59,7 @@ func (b *builder) addTimeline(ctx context.Context) {
 	for _, e := range entries {
 		switch {
 		case b.query.Namespace != "" && e.Namespace != b.query.Namespace:
-		case len(t.Entries) < b.limits.entries:
+		case len(t.Entries) < b.entries:
 			t.Entries = append(t.Entries, consoleapi.Entry{
 				Time: e.Time, Kind: string(e.Kind), Warning: e.Warning, Namespace: e.Namespace, Object: e.Object, Message: e.Message, User: e.User, Peer: e.Peer,
 			})
@@ -73,7 +73,7 @@ func (b *builder) addTimeline(ctx context.Context) {
 func (b *builder) seriesOf(h history) (all []consoleapi.PeerSeries) {
 	for _, name := range slices.Sorted(maps.Keys(h.samples)) {
 		series, samples := consoleapi.PeerSeries{Peer: name}, h.samples[name]
-		for _, sample := range samples[max(0, len(samples)-b.limits.samples):] {
+		for _, sample := range samples[max(0, len(samples)-b.samples):] {
 			series.Samples = append(series.Samples, consoleapi.Sample(sample))
 		}
 		all = append(all, series)
@@ -90,7 +90,7 @@ func (b *builder) maySeeChange(e timeline.Entry) bool {
 		return true
 	}
 	resource, _, _ := strings.Cut(e.Object, " ")
-	return slices.ContainsFunc(b.rights.namespaces[e.Namespace], func(r consoleapi.Resource) bool { return r.Name == resource })
+	return slices.ContainsFunc(b.namespaces[e.Namespace], func(r consoleapi.Resource) bool { return r.Name == resource })
 }
 
 func (b *builder) memberEntries(all []timeline.Entry) (visible []timeline.Entry) {

@@ -112,7 +112,7 @@ func (b *builder) addVolumes(ctx context.Context) {
 			volumes.Items = append(volumes.Items, c.Volume)
 		}
 	}
-	volumes.Items, volumes.More = keepWorst(volumes.Items, b.limits.objects, func(v consoleapi.Volume) consoleapi.Level { return v.Level })
+	volumes.Items, volumes.More = keepWorst(volumes.Items, b.objects, func(v consoleapi.Volume) consoleapi.Level { return v.Level })
 	slices.SortFunc(volumes.Items, func(x, y consoleapi.Volume) int {
 		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(x.Name, y.Name))
 	})
@@ -125,7 +125,7 @@ func (b *builder) addVolumes(ctx context.Context) {
 	for _, pool := range b.latestUsage(ctx).Pools {
 		volumes.Pools = append(volumes.Pools, consoleapi.Pool{Node: pool.Node, Name: pool.Name, Fill: fillOf(pool.Fill)})
 	}
-	volumes.Pools = fullestPools(volumes.Pools, b.limits.objects)
+	volumes.Pools = fullestPools(volumes.Pools, b.objects)
 	if status := b.backupStatus(ctx); status != nil {
 		volumes.Backups = &consoleapi.Backups{LastGood: status.LastGood, Next: status.NextBackup}
 	}
@@ -167,7 +167,7 @@ func (b *builder) trashOf(ctx context.Context) *consoleapi.Trash {
 		}
 		switch {
 		case !b.selected(item.Namespace, claimResource):
-		case len(trash.Items) < b.limits.objects:
+		case len(trash.Items) < b.objects:
 			trash.Items = append(trash.Items, item)
 		default:
 			trash.More++

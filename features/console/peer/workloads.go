@@ -40,7 +40,7 @@ func (b *builder) readWorkloads(ctx context.Context) (visible []*workload) {
 func (b *builder) addWorkloads(context.Context) {
 	b.denyUnlistable(slices.SortedFunc(maps.Values(consoleapi.KindResources), func(x, y consoleapi.Resource) int { return cmp.Compare(x.Name, y.Name) })...)
 	counts := map[string]*consoleapi.Count{}
-	for name := range b.rights.namespaces {
+	for name := range b.namespaces {
 		counts[name] = &consoleapi.Count{}
 	}
 	var selected []*workload
@@ -57,7 +57,7 @@ func (b *builder) addWorkloads(context.Context) {
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		list.Namespaces = append(list.Namespaces, consoleapi.Namespace{Name: name, Workloads: *counts[name]})
 	}
-	selected, list.More = keepWorst(selected, b.limits.objects, func(w *workload) consoleapi.Level { return w.Level })
+	selected, list.More = keepWorst(selected, b.objects, func(w *workload) consoleapi.Level { return w.Level })
 	slices.SortFunc(selected, compareWorkloads)
 	for _, w := range selected {
 		list.Items = append(list.Items, w.Workload)

@@ -94,7 +94,7 @@ func (s *server) authorize(ctx context.Context, caller user.Info, q podlogsapi.Q
 	}
 	current, err := s.currentNamespace(ctx, client, q.Namespace)
 	if apierrors.IsNotFound(err) {
-		return "", hostapi.WithStatus(http.StatusNotFound, fmt.Errorf("the namespace %q does not exist; only root on a node can read the logs of a deleted one", q.Namespace))
+		return "", hostapi.WithStatus(http.StatusNotFound, fmt.Errorf("the namespace %q does not exist; the logs of a deleted one are only for root, in /var/log/pods-ended on the nodes", q.Namespace))
 	}
 	return current.uid, err
 }

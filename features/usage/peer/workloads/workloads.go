@@ -58,6 +58,8 @@ type State map[string]record
 
 type record struct {
 	UID types.UID `json:"uid"`
+	// Began is when the trouble began, which is some minutes before its warning.
+	Began time.Time `json:"began,omitzero"`
 	// Unavailable counts the checks since the workload was available, or since MostAvailable last rose.
 	Unavailable   int   `json:"unavailable,omitempty"`
 	MostAvailable int32 `json:"mostAvailable,omitempty"`
@@ -183,15 +185,14 @@ func (r record) next(w workload, pods troubledPods, now time.Time) record {
 		r.Crashes, r.LastCrash = r.Crashes+1, latest.at
 	}
 
-	since := now
-	if r.Warning != nil {
-		since = r.Warning.Since
+	if r.Began.IsZero() || r.Warning == nil && r.Unavailable == 0 && r.Crashing == 0 {
+		r.Began = now
 	}
 	isCrashing := latest != nil && (r.Warning != nil || r.Crashes >= minCrashes && r.Crashing > crashingChecks)
 	isUnavailable := r.Warning != nil && w.lacksPods(0) || r.Unavailable > startingChecks || r.Unavailable > unavailableChecks && !isStarting(pods.oldestUnready)
 	if isCrashing || isUnavailable {
 		warning := w.warning(latest, pods.oldestUnready)
-		warning.Since = since
+		warning.Since = r.Began
 		r.Warning, r.Recovered = &warning, 0
 	} else if r.Warning != nil {
 		if r.Recovered++; r.Recovered >= recoveredChecks {
