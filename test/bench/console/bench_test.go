@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -38,8 +39,13 @@ func TestBench(t *testing.T) {
 		window, err = time.ParseDuration(text)
 		must(t, err)
 	}
+	if text := os.Getenv("NODES"); text != "" {
+		size, err := strconv.Atoi(text)
+		must(t, err)
+		sizes = []int{size}
+	}
 	chromium, s := browser.Start(t, browser.Options{}), newSite(t)
-	must(t, s.KubectlCommand(t.Context(), t, "tripod", "--help").Run()) // This builds kubectl before anything is timed.
+	must(t, s.KubectlCommand(t.Context(), t, "tripod", "console", "--help").Run()) // This builds kubectl before anything is timed.
 	var figures []figure.Figure
 	for _, size := range sizes {
 		s.grow(t, size)
