@@ -47,6 +47,8 @@ type Volume struct {
 	UID       types.UID `json:"uid"`
 	Node      string    `json:"node"`
 	Fill
+	// IsFull is set while the PVC has the warning volume-full.
+	IsFull bool `json:"isFull,omitempty"`
 }
 
 // Pool is the fill level of a node's storage pool, or of Ceph if Node is empty.

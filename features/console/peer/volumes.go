@@ -93,6 +93,9 @@ func (b *builder) readVolumes(ctx context.Context) (visible []claim) {
 			c.Fill = new(fillOf(v.Fill))
 			if percent := 100 * float64(v.UsedBytes) / float64(max(v.CapacityBytes, 1)); percent >= nearlyFullPercent && c.Level != consoleapi.LevelCritical {
 				c.Level, c.problem = consoleapi.LevelWarning, fmt.Sprintf("is %d%% full", int(percent))
+				if v.IsFull {
+					c.Level = consoleapi.LevelCritical
+				}
 			}
 		}
 	}

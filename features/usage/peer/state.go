@@ -190,7 +190,7 @@ func (s *state) snapshot() usage.Snapshot {
 		}
 	}
 	for _, v := range s.Volumes {
-		snapshot.Volumes = append(snapshot.Volumes, usage.Volume{Namespace: v.Claim.Namespace, Name: v.Claim.Name, UID: v.Claim.UID, Node: v.Node, Fill: v.Bytes.Fill()})
+		snapshot.Volumes = append(snapshot.Volumes, usage.Volume{Namespace: v.Claim.Namespace, Name: v.Claim.Name, UID: v.Claim.UID, Node: v.Node, Fill: v.Bytes.Fill(), IsFull: !v.FullSince.IsZero()})
 	}
 	slices.SortFunc(snapshot.Pools, func(a, b usage.Pool) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Name, b.Name)) })
 	slices.SortFunc(snapshot.Volumes, func(a, b usage.Volume) int {
