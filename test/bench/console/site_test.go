@@ -39,7 +39,7 @@ func newSite(t *testing.T) *site {
 	p.AnswerNodeProbes(t, testpods.NodeNetwork)
 	trust, err := rest.TLSConfigFor(p.Config(t))
 	must(t, err)
-	config := hollow.Config{Behavior: hollow.Noded, Roots: trust.RootCAs, Certificate: p.NodeCertificates(t)}
+	config := hollow.Config{Behavior: hollow.Noded, Roots: trust.RootCAs, Certificate: p.NodeCertificates(t), OnPod: func(string, bool) {}}
 	for i := range p.Peers() {
 		config.Servers = append(config.Servers, strings.TrimPrefix(p.Spread(i), "https://"))
 	}
