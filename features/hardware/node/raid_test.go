@@ -72,7 +72,7 @@ func TestRAID_States(t *testing.T) {
 
 func TestKernelRAID_MemberFailsAndIsReplaced(t *testing.T) {
 	if os.Getenv("TRIPOD_GUEST") == "" {
-		t.Skip("a real array would be visible to the whole machine: run `make suite NAME=guest-storage`")
+		t.Skip("a real array would be visible to the whole machine: run `make suite NAME=guest-storage`, which is in shard 18")
 	}
 	t.Setenv("MDADM_NO_UDEV", "1")
 	run := func(program string, args ...string) {

@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/features/podlogs"
 	"github.com/tripod-cluster/tripod/features/podlogs/podlogsapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
@@ -313,7 +314,7 @@ func TestArchive_IsInsideALogDirectoryOnAnotherFileSystem(t *testing.T) {
 	cfg := openTestArchive(t).cfg
 	other, err := os.MkdirTemp("/dev/shm", "podlogs")
 	if err != nil {
-		t.Skip("there is no second file system:", err)
+		prerequisite.Missing(t, "cannot use /dev/shm as a second file system: %v", err)
 	}
 	t.Cleanup(func() { must(t, os.RemoveAll(other)) })
 	must(t, os.Symlink(other, cfg.PodLogsDir))
