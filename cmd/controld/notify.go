@@ -52,7 +52,7 @@ The exit code is 2 if a channel fails.`,
 
 func printNotifyStatus(w io.Writer, status notify.Status) error {
 	if len(status.Channels) == 0 {
-		fmt.Fprintln(w, "The site has no channel, so nobody is told of its warnings. See `controld notify --help`.")
+		fmt.Fprintln(w, "No notification channel is configured, so warnings are not sent. See `controld notify --help`.")
 	}
 	for _, s := range status.Channels {
 		fmt.Fprintf(w, "%s: %s waiting", s.Channel, cli.Plural(s.Waiting, "message"))

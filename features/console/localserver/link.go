@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// RouteOf returns the route in a link to somebody's console, without their token.
+// RouteOf returns the route in a console link, without its token.
 func RouteOf(link string) (string, error) {
 	parsed, err := url.Parse(link)
 	if err != nil || parsed.Scheme != "http" && !strings.HasPrefix(link, "#") {

@@ -247,7 +247,7 @@ func allViews(host, namespace string) []consoleapi.Query {
 	}
 }
 
-// nextPoll waits as the page does between two requests.
+// nextPoll advances the fake clock of testing/synctest by the time between two requests of the page.
 func nextPoll() { time.Sleep(time.Second) }
 
 func wantContains(t *testing.T, text string, want map[string]bool) {

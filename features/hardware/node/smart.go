@@ -18,7 +18,7 @@ const (
 	// smartRetryInterval follows the first failure of a query.
 	smartRetryInterval = 5 * time.Minute
 	smartTimeout       = 30 * time.Second
-	// exitAsleep is the exit code that smartctl is told to use for a sleeping disk. It has no other cause.
+	// exitAsleep is the exit code for a sleeping disk, as set by --nocheck. It has no other cause.
 	exitAsleep = 3
 )
 

@@ -81,7 +81,7 @@ func (n *notifier) warnings() []health.Warning {
 		return nil
 	}
 	if len(channels) == 0 {
-		return health.FromMessages(health.NotificationsOff, "", "nobody is told of this site's warnings: see `controld notify --help`")
+		return health.FromMessages(health.NotificationsOff, "", "no notification channel is configured: see `controld notify --help`")
 	}
 	state, _, err := n.readState()
 	if err != nil {
