@@ -198,7 +198,10 @@ func serveNames(t *testing.T, addr string, h dns.HandlerFunc) {
 		case err := <-ended:
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = s.Shutdown() })
+		t.Cleanup(func() {
+			_ = s.Shutdown()
+			<-ended // Shutdown can return while the server's own goroutine is still closing the socket.
+		})
 	}
 }
 
