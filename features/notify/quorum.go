@@ -63,8 +63,8 @@ func (r *QuorumReport) ObserveLeader(now time.Time, self string, wasCutOff bool,
 	var notes []string
 	if wasCutOff {
 		notes = append(notes, fmt.Sprintf("Only peer %s was cut off. The other peers have kept their quorum.", self))
-		r.Outbox.remove(func(m Message, c Channel) bool {
-			isUnsent := m.Kind == Began && m.Time.Equal(r.Lost.Time)
+		r.Outbox.remove(func(m QueuedMessage, c Channel) bool {
+			isUnsent := m.Kind == Began && m.Time.Equal(r.Lost.Time) && !m.isPartlyDelivered(c)
 			if isUnsent {
 				channels = slices.DeleteFunc(slices.Clone(channels), func(other Channel) bool { return other == c })
 			}

@@ -33,17 +33,17 @@ func Configured(c peer.SiteConfig) (channels []notify.Channel) {
 	return channels
 }
 
-// Send makes one attempt to deliver m. sender is this peer's name.
-func Send(ctx context.Context, c peer.SiteConfig, channel notify.Channel, sender string, m notify.Message) error {
-	switch channel {
+// Send makes one attempt to deliver a message. sender is this peer's name.
+func Send(ctx context.Context, c peer.SiteConfig, sender string, d notify.Delivery) error {
+	switch d.Channel {
 	case notify.Mail:
-		return sendMail(ctx, c.NotifyMail, m)
+		return sendMail(ctx, c.NotifyMail, d)
 	case notify.Webhook:
-		return sendWebhook(ctx, c.NotifyWebhook, m)
+		return sendWebhook(ctx, c.NotifyWebhook, d.Message)
 	case notify.Syslog:
-		return sendSyslog(ctx, c.NotifySyslog, sender, m)
+		return sendSyslog(ctx, c.NotifySyslog, sender, d.Message)
 	}
-	return fmt.Errorf("this release has no channel %q", channel)
+	return fmt.Errorf("this release has no channel %q", d.Channel)
 }
 
 // NextStep says what to do about an error of Send.
@@ -55,12 +55,14 @@ func NextStep(channel notify.Channel, err error) string {
 	if _, unreachable := errors.AsType[*net.OpError](err); unreachable || errors.Is(err, context.DeadlineExceeded) {
 		return "Check the address and the port in " + key + ", and that the server runs and every peer can connect to it."
 	}
-	switch text := err.Error(); {
-	case channel == notify.Mail && strings.Contains(text, "the recipient "):
+	switch refusal, isRefusal := errors.AsType[*notify.RefusalError](err); {
+	case isRefusal && len(refusal.Permanent) == 0:
+		return "The refusal is temporary, as with greylisting. Test again in a few minutes; only a test message is not retried."
+	case isRefusal:
 		return "Correct or remove that address in notifyMail.to, or let the server accept mail for it."
-	case channel == notify.Mail && strings.Contains(text, "STARTTLS"):
+	case channel == notify.Mail && strings.Contains(err.Error(), "STARTTLS"):
 		return "Turn STARTTLS on at the server, or set notifyMail.tls to implicit or none."
-	case channel == notify.Mail && strings.Contains(text, "AUTH"):
+	case channel == notify.Mail && strings.Contains(err.Error(), "AUTH"):
 		return "Check notifyMail.username and the password in notifyMail.passwordFile."
 	}
 	return "Correct " + key + " or its files, or read the server's log to see why it refuses the message."

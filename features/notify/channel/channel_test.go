@@ -36,6 +36,10 @@ func testMessage() notify.Message {
 	return m
 }
 
+func send(t *testing.T, c peer.SiteConfig, channel notify.Channel) error {
+	return Send(t.Context(), c, "h1", notify.Delivery{Message: testMessage(), Channel: channel, To: c.NotifyMail.To})
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -97,6 +101,8 @@ func serveSMTP(conn net.Conn, config *tls.Config) (body string) {
 			reply = "250-hello\r\n250-STARTTLS\r\n250-SMTPUTF8\r\n250 AUTH PLAIN"
 		case strings.Contains(line, "gone@"), strings.HasSuffix(line, "SMTPUTF8"):
 			reply = "550 no"
+		case strings.Contains(line, "grey@"):
+			reply = "450 try again later"
 		case verb == "STARTTLS":
 			reply = "220 go ahead"
 		case line == "AUTH PLAIN "+base64.StdEncoding.EncodeToString([]byte("\x00tripod\x00"+secret)):
@@ -130,7 +136,7 @@ func TestSend_Mail(t *testing.T) {
 			config := peer.SiteConfig{NotifyMail: peer.MailConfig{
 				Server: address, From: "a@example.com", To: []string{"b@example.com"}, Username: "tripod", PasswordFile: writeFile(t, c.password), CAFile: c.caFile,
 			}}
-			err := Send(t.Context(), config, notify.Mail, "h1", testMessage())
+			err := send(t, config, notify.Mail)
 			if c.nextStep != "" {
 				if err == nil || !strings.Contains(NextStep(notify.Mail, err), c.nextStep) || <-received != "" {
 					t.Fatalf("got the error %v, want no mail and advice about %s", err, c.nextStep)
@@ -150,17 +156,28 @@ func TestSend_Mail(t *testing.T) {
 }
 
 func TestSend_MailWithRefusedRecipient(t *testing.T) {
-	const gone = "Gone <gone@example.com>"
-	for _, to := range [][]string{{gone, "b@example.com"}, {gone}} {
+	const gone, grey, ops = "Gone <gone@example.com>", "grey@example.com", "ops@example.com"
+	for _, c := range []struct {
+		to, permanent, temporary []string
+		nextStep                 string
+	}{
+		{to: []string{gone, ops}, permanent: []string{gone}, nextStep: "notifyMail.to"},
+		{to: []string{gone}, permanent: []string{gone}, nextStep: "notifyMail.to"},
+		{to: []string{grey, ops}, temporary: []string{grey}, nextStep: "greylisting"},
+		{to: []string{gone, grey}, permanent: []string{gone}, temporary: []string{grey}, nextStep: "notifyMail.to"},
+	} {
 		address, received := serveOnce(t, func(conn net.Conn) string { return serveSMTP(conn, nil) })
-		config := peer.SiteConfig{NotifyMail: peer.MailConfig{Server: address, From: "a@example.com", To: to, TLS: peer.MailNoTLS}}
-		err := Send(t.Context(), config, notify.Mail, "h1", testMessage())
-		if err == nil || !strings.Contains(NextStep(notify.Mail, err), "notifyMail.to") {
-			t.Fatalf("%q: got the error %v, want advice about the recipient", to, err)
+		config := peer.SiteConfig{NotifyMail: peer.MailConfig{Server: address, From: "a@example.com", To: []string{gone, grey, ops}, TLS: peer.MailNoTLS}}
+		err := Send(t.Context(), config, "h1", notify.Delivery{Message: testMessage(), Channel: notify.Mail, To: c.to})
+		refusal, isRefusal := errors.AsType[*notify.RefusalError](err)
+		if !isRefusal || !strings.Contains(NextStep(notify.Mail, err), c.nextStep) {
+			t.Fatalf("%q: got the error %v, want a refusal with advice about %s", c.to, err, c.nextStep)
 		}
-		partial, isPartial := errors.AsType[*notify.PartialDeliveryError](err)
-		if want := len(to) > 1; <-received != "" != want || isPartial != want || isPartial && !slices.Equal(partial.Refused, []string{gone}) {
-			t.Errorf("%q: got the error %v, want a delivery exactly if another recipient remains", to, err)
+		if !slices.Equal(refusal.Permanent, c.permanent) || !slices.Equal(refusal.Temporary, c.temporary) {
+			t.Errorf("%q: got %#v, want the permanent refusals %q and the temporary ones %q", c.to, refusal, c.permanent, c.temporary)
+		}
+		if got, want := <-received != "", slices.Contains(c.to, ops); got != want {
+			t.Errorf("%q: got a delivery: %t, want %t", c.to, got, want)
 		}
 	}
 }
@@ -178,19 +195,19 @@ func TestSend_Webhook(t *testing.T) {
 			http.Error(w, r.URL.Path, http.StatusNotFound)
 		}
 	})
-	send := func(url, caFile string) error {
+	post := func(url, caFile string) error {
 		config := peer.SiteConfig{NotifyWebhook: peer.WebhookConfig{URLFile: writeFile(t, url+secret), CAFile: caFile}}
-		return Send(t.Context(), config, notify.Webhook, "h1", testMessage())
+		return send(t, config, notify.Webhook)
 	}
 	for want, err := range map[string]error{
-		"redirect": send(server.URL+"/moved/", caFile), "404": send(server.URL+"/other/", caFile), "certificate": send(server.URL+"/hook/", ""),
-		"urlFile": send("%/", ""),
+		"redirect": post(server.URL+"/moved/", caFile), "404": post(server.URL+"/other/", caFile), "certificate": post(server.URL+"/hook/", ""),
+		"urlFile": post("%/", ""),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), secret) || len(bodies) > 0 {
 			t.Errorf("got %v, want no delivery, and an error with %q and without the token", err, want)
 		}
 	}
-	must(t, send(server.URL+"/hook/", caFile))
+	must(t, post(server.URL+"/hook/", caFile))
 	if body := <-bodies; body.Kind != notify.Began || body.Warnings[0].Message != awkwardText || strings.Contains(body.Text, "@all") {
 		t.Errorf("got %+v, want the unchanged warning, and a text without a mention", body)
 	}
@@ -204,7 +221,7 @@ func TestSend_Syslog(t *testing.T) {
 		}
 		return string(data)
 	})
-	must(t, Send(t.Context(), peer.SiteConfig{NotifySyslog: peer.SyslogConfig{Server: "tcp://" + address}}, notify.Syslog, "h1", testMessage()))
+	must(t, send(t, peer.SiteConfig{NotifySyslog: peer.SyslogConfig{Server: "tcp://" + address}}, notify.Syslog))
 	if got := <-received; !strings.Contains(got, "<28>1 ") || !strings.Contains(got, "Next step: ") || strings.ContainsAny(got, "\r\n") {
 		t.Errorf("got %q, want one line with the severity warning and a next step", got)
 	}

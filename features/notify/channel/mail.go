@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/textproto"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -20,7 +21,7 @@ import (
 // acceptTimeout is longer than the others, because a server may scan a mail first, and deliver it though the client gave up.
 const acceptTimeout = 40 * time.Second
 
-func sendMail(ctx context.Context, c peer.MailConfig, m notify.Message) error {
+func sendMail(ctx context.Context, c peer.MailConfig, m notify.Delivery) error {
 	message := mail.NewMsg(mail.WithNoDefaultUserAgent())
 	if err := message.From(c.From); err != nil {
 		return err
@@ -37,15 +38,15 @@ func sendMail(ctx context.Context, c peer.MailConfig, m notify.Message) error {
 	if err != nil {
 		return err
 	}
-	if err := deliverMail(ctx, client, message, c.To); err != nil {
+	if err := deliverMail(ctx, client, message, c.To, m.To); err != nil {
 		return fmt.Errorf("mail server %s: %w", client.ServerAddr(), err)
 	}
 	return nil
 }
 
 // deliverMail replaces the client's own transaction, which sends nothing if the server refuses one recipient.
-// to has the message's recipients as they are configured.
-func deliverMail(ctx context.Context, client *mail.Client, message *mail.Msg, to []string) error {
+// configured has the message's recipients in the words of the settings, and to has those among them that get it now.
+func deliverMail(ctx context.Context, client *mail.Client, message *mail.Msg, configured, to []string) error {
 	sender, err := message.GetSender(false)
 	if err != nil {
 		return err
@@ -67,20 +68,33 @@ func deliverMail(ctx context.Context, client *mail.Client, message *mail.Msg, to
 	if err := session.Mail(sender); err != nil {
 		return fmt.Errorf("the sender %s: %w", sender, err)
 	}
-	var partial notify.PartialDeliveryError
+	refusal, accepted := &notify.RefusalError{}, 0
 	for i, recipient := range recipients {
-		if err := session.Rcpt(recipient); err != nil {
-			partial.Refused, partial.Err = append(partial.Refused, to[i]), fmt.Errorf("the recipient %s: %w", recipient, err)
+		if !slices.Contains(to, configured[i]) {
+			continue
 		}
+		err := session.Rcpt(recipient)
+		switch reply, isReply := errors.AsType[*textproto.Error](err); {
+		case err == nil:
+			accepted++
+			continue
+		case !isReply:
+			return err
+		case reply.Code/100 == 5:
+			refusal.Permanent = append(refusal.Permanent, configured[i])
+		default:
+			refusal.Temporary = append(refusal.Temporary, configured[i])
+		}
+		refusal.Reasons = append(refusal.Reasons, fmt.Sprintf("the recipient %s: %v", recipient, err))
 	}
-	if len(partial.Refused) == len(recipients) {
-		return partial.Err
+	if accepted == 0 && len(refusal.Reasons) > 0 {
+		return refusal
 	}
 	if err := writeMail(session, message); err != nil {
 		return err
 	}
-	if partial.Err != nil {
-		return &partial
+	if len(refusal.Reasons) > 0 {
+		return fmt.Errorf("the mail went to all but %w", refusal)
 	}
 	return nil
 }

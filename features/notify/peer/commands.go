@@ -126,7 +126,7 @@ func (n *notifier) test(ctx context.Context) ([]notify.TestResult, error) {
 	for i, c := range channels {
 		sending.Go(func() {
 			results[i].Channel = c
-			if err := n.send(ctx, c, message); err != nil {
+			if err := n.send(ctx, notify.Delivery{Message: message, Channel: c, To: n.recipients()}); err != nil {
 				results[i].Error, results[i].NextStep = err.Error(), channel.NextStep(c, err)
 			}
 		})

@@ -62,8 +62,10 @@ func (n *notifier) settings() peer.SiteConfig {
 
 func (n *notifier) channels() []notify.Channel { return channel.Configured(n.settings()) }
 
-func (n *notifier) send(ctx context.Context, c notify.Channel, m notify.Message) error {
-	return channel.Send(ctx, n.settings(), c, n.Identity.Name, m)
+func (n *notifier) recipients() []string { return n.settings().NotifyMail.To }
+
+func (n *notifier) send(ctx context.Context, d notify.Delivery) error {
+	return channel.Send(ctx, n.settings(), n.Identity.Name, d)
 }
 
 // site names the site by its virtual IP, or else by the lowest name of a peer.

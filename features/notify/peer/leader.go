@@ -72,7 +72,7 @@ func (n *notifier) notify(ctx context.Context) error {
 	var delivery sync.WaitGroup
 	defer delivery.Wait()
 	defer cancel()
-	delivery.Go(func() { box.deliver(ctx, n.Log, n.send) })
+	delivery.Go(func() { box.deliver(ctx, n.Log, n) })
 
 	ticker := time.NewTicker(notify.CheckInterval)
 	defer ticker.Stop()
@@ -85,7 +85,7 @@ func (n *notifier) notify(ctx context.Context) error {
 		if observation := observer.observe(ctx, decider.Unsettled(time.Now())); n.hasQuorum(ctx) {
 			err := box.update(ctx, func(s *siteState) {
 				s.Outbox.KeepChannels(channels)
-				s.Outbox.KeepRecipients(n.settings().NotifyMail.To)
+				s.Outbox.KeepRecipients(n.recipients())
 				for _, message := range decider.Decide(observation) {
 					s.Outbox.Add(message, channels)
 				}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -58,13 +59,19 @@ func (b *mailbox[T]) update(ctx context.Context, change func(*T)) error {
 	return nil
 }
 
+// sender sends messages with the site's current settings.
+type sender interface {
+	recipients() []string
+	send(context.Context, notify.Delivery) error
+}
+
 // deliver empties the outbox until ctx ends. A slow channel does not delay the others.
-func (b *mailbox[T]) deliver(ctx context.Context, log *slog.Logger, send func(context.Context, notify.Channel, notify.Message) error) {
+func (b *mailbox[T]) deliver(ctx context.Context, log *slog.Logger, s sender) {
 	var channels sync.WaitGroup
 	for _, channel := range []notify.Channel{notify.Mail, notify.Webhook, notify.Syslog} {
 		channels.Go(func() {
 			for wait := time.Duration(0); delay.Sleep(ctx, wait); {
-				wait = b.deliverNext(ctx, log, channel, send)
+				wait = b.deliverNext(ctx, log, channel, s)
 			}
 		})
 	}
@@ -72,33 +79,42 @@ func (b *mailbox[T]) deliver(ctx context.Context, log *slog.Logger, send func(co
 }
 
 // deliverNext returns the time until the next attempt.
-func (b *mailbox[T]) deliverNext(ctx context.Context, log *slog.Logger, channel notify.Channel,
-	send func(context.Context, notify.Channel, notify.Message) error,
-) time.Duration {
-	var message notify.Message
-	var found, wasFailing bool
+func (b *mailbox[T]) deliverNext(ctx context.Context, log *slog.Logger, channel notify.Channel, s sender) time.Duration {
+	var deliveries []notify.Delivery
+	var wasFailing bool
+	recipients := s.recipients()
 	b.read(func(value *T) {
-		message, found = b.outbox(value).Next(channel)
+		deliveries = b.outbox(value).Next(channel, recipients)
 		wasFailing = b.outbox(value).Failures[channel].Error != ""
 	})
-	if !found {
+	if len(deliveries) == 0 {
 		return deliveryPollInterval
 	}
-	wait, record := time.Duration(0), func(value *T) { b.outbox(value).Delivered(channel, message.ID) }
-	switch err := send(ctx, channel, message); {
-	case err == nil:
-		log.Info("sent a notification", "channel", channel, "title", message.Title())
-	case ctx.Err() != nil:
-		return 0
-	default:
-		wait, record = retryInterval, func(value *T) { b.outbox(value).Failed(channel, message.ID, err, time.Now()) }
-		if !wasFailing {
-			log.Warn("cannot send a notification", "channel", channel, "err", err)
+	wait := retryInterval
+	for _, d := range deliveries {
+		record := func(value *T) { b.outbox(value).Delivered(d) }
+		switch err := s.send(ctx, d); {
+		case err == nil:
+			wait = 0
+			log.Info("sent a notification", "channel", channel, "title", d.Title())
+		case ctx.Err() != nil && !isRefusal(err):
+			return 0
+		default:
+			record = func(value *T) { b.outbox(value).Failed(d, err, time.Now()) }
+			if !wasFailing {
+				log.Warn("cannot send a notification", "channel", channel, "err", err)
+			}
+		}
+		// A delivery is recorded also while the leadership moves, or the next leader would repeat it.
+		if err := b.update(context.WithoutCancel(ctx), record); err != nil {
+			log.Warn("cannot record the delivery of a notification", "channel", channel, "err", err)
 		}
 	}
-	// A delivery is recorded also while the leadership moves, or the next leader would repeat it.
-	if err := b.update(context.WithoutCancel(ctx), record); err != nil {
-		log.Warn("cannot record the delivery of a notification", "channel", channel, "err", err)
-	}
 	return wait
+}
+
+// isRefusal reports whether a mail may have reached some recipients in spite of the error.
+func isRefusal(err error) bool {
+	_, found := errors.AsType[*notify.RefusalError](err)
+	return found
 }

@@ -40,18 +40,25 @@ func add(kind notify.Kind) func(*siteState) {
 	}
 }
 
+// mockSender is a sender with two recipients.
+type mockSender func(notify.Delivery) error
+
+func (mockSender) recipients() []string { return []string{"ops", "boss"} }
+
+func (s mockSender) send(_ context.Context, d notify.Delivery) error { return s(d) }
+
 // deliverFor returns the kinds of the messages that the working channel has taken. All other channels fail.
 func deliverFor(t *testing.T, box *mailbox[siteState], d time.Duration, working notify.Channel) (taken []notify.Kind) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	box.deliver(ctx, slog.New(slog.DiscardHandler), func(_ context.Context, c notify.Channel, m notify.Message) error {
-		if c != working {
+	box.deliver(ctx, slog.New(slog.DiscardHandler), mockSender(func(d notify.Delivery) error {
+		if d.Channel != working {
 			return errors.New("refused")
 		}
-		taken = append(taken, m.Kind)
+		taken = append(taken, d.Kind)
 		return nil
-	})
+	}))
 	return taken
 }
 
@@ -73,6 +80,34 @@ func TestMailbox_SurvivesOutageAndFailover(t *testing.T) {
 		}
 		if err := first.update(t.Context(), add(notify.Summary)); !errors.Is(err, records.ErrChanged) {
 			t.Errorf("got %v from the deposed leader's write, want %v", err, records.ErrChanged)
+		}
+	})
+}
+
+func TestMailbox_RetriesOnlyTheGreylistedRecipient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		local := store.New(store.Options{})
+		s := records.Store{Local: local, Proposer: store.NewLocal(local)}
+		want, inboxes := []notify.Kind{notify.Began, notify.Ended}, map[string][]notify.Kind{}
+		for _, kind := range want {
+			must(t, openMailbox(t, s).update(t.Context(), add(kind)))
+		}
+		for _, greylisted := range []string{"boss", ""} { // The second leader finds the greylisting over.
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			openMailbox(t, s).deliver(ctx, slog.New(slog.DiscardHandler), mockSender(func(d notify.Delivery) (err error) {
+				for _, to := range d.To {
+					if to == greylisted {
+						err = &notify.RefusalError{Temporary: []string{to}, Reasons: []string{"450"}}
+					} else {
+						inboxes[to] = append(inboxes[to], d.Kind)
+					}
+				}
+				return err
+			}))
+			cancel()
+			if !slices.Equal(inboxes["ops"], want) || slices.Equal(inboxes["boss"], want) != (greylisted == "") {
+				t.Errorf("while %q is greylisted: got %v, want %v for the others", greylisted, inboxes, want)
+			}
 		}
 	})
 }

@@ -102,7 +102,7 @@ func (n *notifier) watchQuorum(ctx context.Context) error {
 	}
 	var delivery sync.WaitGroup
 	defer delivery.Wait()
-	delivery.Go(func() { n.quorum.deliver(ctx, n.Log, n.send) })
+	delivery.Go(func() { n.quorum.deliver(ctx, n.Log, n) })
 	w := quorumWatcher{notifier: n, lastLeader: time.Now(), lastWithout: time.Now()}
 	for failing := false; delay.Sleep(ctx, quorumPollInterval); {
 		channels := n.channels()
@@ -110,7 +110,8 @@ func (n *notifier) watchQuorum(ctx context.Context) error {
 		err := n.quorum.update(ctx, func(f *quorumFile) {
 			change(&f.QuorumReport)
 			f.Outbox.KeepChannels(channels)
-			f.Outbox.KeepRecipients(nil) // The leader reports a refusal, and has further mails that can end it.
+			f.Outbox.KeepRecipients(n.recipients())
+			f.Outbox.ForgetRefusals() // The leader reports a refusal, and has further mails that can end it.
 		})
 		if err != nil && !failing {
 			n.Log.Warn("cannot save the report of a lost quorum; a restart may lose or repeat it", "err", err)
