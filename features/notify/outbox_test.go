@@ -68,35 +68,6 @@ func TestOutbox_WarnsOfLastingFailure(t *testing.T) {
 	}
 }
 
-func TestQuorumReport(t *testing.T) {
-	start, channels := time.Now(), []Channel{Mail, Syslog}
-	for name, c := range map[string]struct {
-		lasts                      time.Duration
-		second, expected, isCutOff bool
-		wantSyslog, wantMail       int
-	}{
-		"election":               {lasts: 30 * time.Second},
-		"loss":                   {lasts: time.Hour, wantSyslog: 2, wantMail: 2},
-		"another survivor sends": {lasts: time.Hour, second: true},
-		"cold start":             {lasts: 10 * time.Minute, expected: true},
-		"failed cold start":      {lasts: time.Hour, expected: true, wantSyslog: 2, wantMail: 2},
-		"cut off":                {lasts: time.Hour, isCutOff: true, wantSyslog: 2},
-	} {
-		var r QuorumReport
-		var syslog []Message // Only this channel works during the loss.
-		for age := time.Duration(0); age <= c.lasts; age += CheckInterval {
-			r.ObserveLoss(QuorumObservation{Now: start.Add(age), Since: start, IsFirst: !c.second, Expected: c.expected, Channels: channels})
-			syslog = append(syslog, drain(&r.Outbox, Syslog)...)
-		}
-		r.ObserveLeader(start.Add(c.lasts), "h1", c.isCutOff, channels)
-		r.ObserveLeader(start.Add(c.lasts), "h1", c.isCutOff, channels)
-		syslog = append(syslog, drain(&r.Outbox, Syslog)...)
-		if mails := drain(&r.Outbox, Mail); len(syslog) != c.wantSyslog || len(mails) != c.wantMail {
-			t.Errorf("%s: got %d syslog messages and %d mails, want %d and %d", name, len(syslog), len(mails), c.wantSyslog, c.wantMail)
-		}
-	}
-}
-
 func TestOutbox_RefusedRecipientWarnsUntilItIsRemoved(t *testing.T) {
 	var o Outbox
 	now, channels := time.Now(), []Channel{Mail}

@@ -49,6 +49,7 @@ func Feature(p *feature.Peer, check Check) feature.Feature {
 			hostapi.Handle(notify.SilenceRoute, n.silence),
 			hostapi.Handle(notify.UnsilenceRoute, hostapi.NoResponse(n.unsilence)),
 			hostapi.Handle(ownWarningsRoute, hostapi.NoRequest(n.ownWarnings)),
+			hostapi.Handle(progressRoute, hostapi.NoRequest(n.progress)),
 		},
 		Warnings:     n.warnings,
 		HostWarnings: n.hostWarnings,

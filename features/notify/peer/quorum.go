@@ -17,6 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 const (
@@ -26,6 +28,16 @@ const (
 	// stableLeaderTime keeps a leader that is lost again at once from ending the report.
 	stableLeaderTime = 15 * time.Second
 )
+
+// progressRoute tells a peer without a quorum whether this one has reported the loss.
+var progressRoute = hostapi.Define[hostapi.None, notify.ReportProgress](hostapi.Spec{
+	Method: "GET", Path: "/tripod/v1/notify/quorum", Listener: hostapi.PeerAPI, Caller: hostapi.Peers,
+})
+
+func (n *notifier) progress(context.Context) (progress notify.ReportProgress, _ error) {
+	n.quorum.read(func(f *quorumFile) { progress = f.Progress() })
+	return progress, nil
+}
 
 // quorumFile lets a peer end its report after a restart, and after `controld recover`.
 type quorumFile struct {
@@ -90,6 +102,8 @@ type quorumWatcher struct {
 	// lastLeader and lastWithout are when this peer last knew a leader, and none. Both begin at its start.
 	lastLeader, lastWithout time.Time
 	hadLeader               bool
+	// answers has each other peer's last answer during the present loss, so that one failed call causes no second message.
+	answers map[raftfsm.PeerID]notify.ReportProgress
 }
 
 func (n *notifier) watchQuorum(ctx context.Context) error {
@@ -103,7 +117,7 @@ func (n *notifier) watchQuorum(ctx context.Context) error {
 	var delivery sync.WaitGroup
 	defer delivery.Wait()
 	delivery.Go(func() { n.quorum.deliver(ctx, n.Log, n) })
-	w := quorumWatcher{notifier: n, lastLeader: time.Now(), lastWithout: time.Now()}
+	w := quorumWatcher{notifier: n, lastLeader: time.Now(), lastWithout: time.Now(), answers: map[raftfsm.PeerID]notify.ReportProgress{}}
 	for failing := false; delay.Sleep(ctx, quorumPollInterval); {
 		channels := n.channels()
 		change := w.observe(ctx, channels)
@@ -124,19 +138,21 @@ func (n *notifier) watchQuorum(ctx context.Context) error {
 // observe returns the change of the report, so that the report is not locked while other peers are asked.
 func (w *quorumWatcher) observe(ctx context.Context, channels []notify.Channel) func(*notify.QuorumReport) {
 	now, unchanged := time.Now(), func(*notify.QuorumReport) {}
-	var lost *notify.Message
-	w.quorum.read(func(f *quorumFile) { lost = f.Lost })
 	leader, _ := w.Raft.Leader()
 	if leader == 0 {
 		if w.lastWithout = now; now.Sub(w.lastLeader) < notify.QuorumSettleTime {
 			return unchanged
 		}
-		if w.setServingSince(time.Time{}); lost != nil || len(channels) == 0 {
+		if w.setServingSince(time.Time{}); len(channels) == 0 {
 			return unchanged
 		}
-		loss := w.describeLoss(ctx, now, channels)
+		loss, mayReport := w.describeLoss(ctx, now, channels)
+		if !mayReport {
+			return unchanged
+		}
 		return func(r *notify.QuorumReport) { r.ObserveLoss(loss) }
 	}
+	clear(w.answers)
 	if w.lastLeader, w.hadLeader = now, true; w.Readiness.Ready() {
 		w.setServingSince(w.servingSinceOr(now))
 	}
@@ -145,6 +161,8 @@ func (w *quorumWatcher) observe(ctx context.Context, channels []notify.Channel) 
 			w.addStartedPeer(m.Name)
 		}
 	}
+	var lost *notify.Message
+	w.quorum.read(func(f *quorumFile) { lost = f.Lost })
 	if lost == nil || now.Sub(w.lastWithout) < stableLeaderTime {
 		return unchanged
 	}
@@ -152,15 +170,15 @@ func (w *quorumWatcher) observe(ctx context.Context, channels []notify.Channel) 
 	for _, answer := range w.askPeers(ctx) {
 		wasCutOff = wasCutOff || answer.ServingFor > now.Sub(lost.Time).Abs()
 	}
-	return func(r *notify.QuorumReport) { r.ObserveLeader(now, w.Identity.Name, wasCutOff, channels) }
+	return func(r *notify.QuorumReport) { r.ObserveLeader(now, w.Identity.Name, wasCutOff) }
 }
 
-func (w *quorumWatcher) describeLoss(ctx context.Context, now time.Time, channels []notify.Channel) notify.QuorumObservation {
-	loss := notify.QuorumObservation{
+func (w *quorumWatcher) describeLoss(ctx context.Context, now time.Time, channels []notify.Channel) (loss notify.QuorumObservation, mayReport bool) {
+	loss = notify.QuorumObservation{
 		Now: now, Since: w.lastLeader, Site: w.site(), Self: w.Identity.Name, Silences: w.silencesOrNone(), Channels: channels,
 	}
 	status := w.Raft.Status(ctx)
-	voters, isVoter, isFirst := 0, false, true
+	voters, isVoter := 0, false
 	for _, p := range status.Peers {
 		if !p.Member.Voter {
 			continue
@@ -171,11 +189,25 @@ func (w *quorumWatcher) describeLoss(ctx context.Context, now time.Time, channel
 		case !p.Reachable:
 			loss.Missing = append(loss.Missing, cmp.Or(p.Member.Name, p.Member.PeerAddr))
 		case p.Member.ID < w.Raft.ID():
-			isFirst = false
+			loss.Earlier = append(loss.Earlier, w.askProgress(ctx, p.Member))
+		default:
+			loss.Later = append(loss.Later, w.askProgress(ctx, p.Member))
 		}
 	}
-	loss.IsFirst = isVoter && isFirst && !status.Removed && status.Leader == 0
 	work := w.readWork(ctx, func(name string) string { return name })
 	loss.Expected = !w.hadLeader || work.AnyHost || work.Running && voters <= 2
-	return loss
+	return loss, isVoter && !status.Removed && status.Leader == 0
+}
+
+// askProgress assumes that a peer that has never answered has sent nothing, because a second message is better than none.
+func (w *quorumWatcher) askProgress(ctx context.Context, m raftfsm.Member) notify.ReportProgress {
+	if len(m.APIURLs) == 0 {
+		return notify.ReportProgress{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, quorumPollInterval)
+	defer cancel()
+	if answer, err := hostapi.Call(ctx, hostapi.Endpoint{Client: w.Hosts.Peers, URL: m.APIURLs[0]}, progressRoute, hostapi.None{}); err == nil {
+		w.answers[m.ID] = answer
+	}
+	return w.answers[m.ID]
 }
