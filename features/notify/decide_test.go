@@ -235,7 +235,7 @@ func TestDecide_WorseSeverityIsAnnounced(t *testing.T) {
 func TestDecide_SilenceExpires(t *testing.T) {
 	s := newSite(t)
 	var err error
-	if s.Silences, err = s.Silences.Add(SilenceRequest{Code: health.NodeNotReady, Host: "h2", For: time.Hour}, s.Now); err != nil {
+	if s.Silences, err = s.Silences.Add(SilenceRequest{Code: health.NodeNotReady, Host: "h2", For: time.Hour}, []string{"h2"}, s.Now); err != nil {
 		t.Fatal(err)
 	}
 	s.run(59*time.Minute, peerDown, nodeDown, otherDown, ceph)
@@ -243,7 +243,7 @@ func TestDecide_SilenceExpires(t *testing.T) {
 	s.run(2*time.Minute, peerDown, nodeDown, otherDown, ceph)
 	s.expect("began peer-unreachable")
 	for _, bad := range []SilenceRequest{{Code: "nothing", For: time.Hour}, {Code: health.NodeNotReady}, {Code: health.NodeNotReady, For: 2 * maxSilence}} {
-		if _, err := s.Silences.Add(bad, s.Now); err == nil {
+		if _, err := s.Silences.Add(bad, nil, s.Now); err == nil {
 			t.Errorf("%+v: got no error, want one", bad)
 		}
 	}

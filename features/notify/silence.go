@@ -42,13 +42,28 @@ func (s Silences) Cover(w health.Warning, now time.Time) bool {
 	})
 }
 
-// Add returns the active silences with the requested one at the end.
-func (s Silences) Add(r SilenceRequest, now time.Time) (Silences, error) {
+// OnHosts returns the silences with each host under the name that its warnings have in an Observation.
+func (s Silences) OnHosts(hostOf func(name string) string) Silences {
+	s = slices.Clone(s)
+	for i := range s {
+		s[i].Host = hostOf(s[i].Host)
+	}
+	return s
+}
+
+// Add returns the active silences with the requested one at the end. Its host must be one of hosts, or have a silence
+// already, so that a silence can be extended while its host is being replaced.
+func (s Silences) Add(r SilenceRequest, hosts []string, now time.Time) (Silences, error) {
 	if _, known := health.Lookup(r.Code); !known {
 		return nil, fmt.Errorf("no warning has the code %q: `controld status` shows the code below each warning", r.Code)
 	}
 	if r.For <= 0 || r.For > maxSilence {
 		return nil, fmt.Errorf("the duration %v is out of range: give a positive one of at most 90 days", r.For)
+	}
+	isSilenced := slices.ContainsFunc(s.Active(now), func(other Silence) bool { return other.Host == r.Host })
+	if r.Host != "" && !slices.Contains(hosts, r.Host) && !isSilenced {
+		return nil, fmt.Errorf("no peer, node or warning has the host name %.80q: check it with `controld status` or `kubectl get nodes`; "+
+			"for a new host, wait until it has joined, or omit --host", r.Host)
 	}
 	others, _ := s.Remove(r.Selector, now)
 	if len(others) >= maxSilences {

@@ -65,9 +65,28 @@ func (n *notifier) editSilences(ctx context.Context, edit func(notify.Silences) 
 	})
 }
 
+// knownHosts returns the names of the peers, the nodes and the hosts of the current warnings. It reports whether it has all nodes.
+func (n *notifier) knownHosts() (hosts []string, complete bool) {
+	for _, m := range n.Raft.Members() {
+		hosts = append(hosts, m.Name)
+	}
+	nodes, complete := n.SyncedNodes()
+	for _, node := range nodes {
+		hosts = append(hosts, node.Name)
+	}
+	for _, w := range n.Health.Active() {
+		hosts = append(hosts, w.Host)
+	}
+	return hosts, complete
+}
+
 func (n *notifier) silence(ctx context.Context, request notify.SilenceRequest) (added notify.Silence, _ error) {
+	hosts, complete := n.knownHosts()
+	if !complete && request.Host != "" && !slices.Contains(hosts, request.Host) {
+		return added, hostapi.WithStatus(http.StatusServiceUnavailable, errors.New("this peer has not loaded the nodes yet: try again shortly"))
+	}
 	err := n.editSilences(ctx, func(silences notify.Silences) (notify.Silences, error) {
-		silences, err := silences.Add(request, time.Now())
+		silences, err := silences.Add(request, hosts, time.Now())
 		if err != nil {
 			return nil, err
 		}

@@ -140,7 +140,7 @@ func (o *observer) observe(ctx context.Context, urgent bool) notify.Observation 
 			result.NotReady = append(result.NotReady, node.Name)
 		}
 	}
-	result.Work, result.Silences = o.plannedWork(ctx, hostOf), o.silencesOrNone()
+	result.Work, result.Silences = o.plannedWork(ctx, hostOf), o.silencesOrNone().OnHosts(hostOf)
 	return result
 }
 
