@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,6 +21,7 @@ const (
 	smartTimeout       = 30 * time.Second
 	// exitAsleep is the exit code for a sleeping disk, as set by --nocheck. It has no other cause.
 	exitAsleep = 3
+	goneText   = "has disappeared, so it has died or was removed; its warnings end when another disk is added, or when noded restarts"
 )
 
 var (
@@ -32,6 +34,9 @@ type smartChecker struct {
 	sysfs string
 	// states has the disks of the last check. A replaced disk has another key, so it is queried at once.
 	states map[disk]smartState
+	// gone has the disks that have disappeared with a warning. They stay until the host has fullCount disks again.
+	gone      map[disk]smartState
+	fullCount int
 }
 
 // smartState is what is known about one disk.
@@ -42,6 +47,7 @@ type smartState struct {
 	// failures counts the failed queries since that report, and err is the last one's error.
 	failures int
 	err      error
+	isGone   bool
 }
 
 func (c *smartChecker) check(ctx context.Context, now time.Time) (warnings []health.Warning) {
@@ -60,8 +66,32 @@ func (c *smartChecker) check(ctx context.Context, now time.Time) (warnings []hea
 		states[d] = state
 		warnings = append(warnings, state.warnings(d)...)
 	}
+	c.trackGone(disks)
 	c.states = states
+	for _, d := range slices.SortedFunc(maps.Keys(c.gone), func(a, b disk) int { return cmp.Compare(a.name+a.serial, b.name+b.serial) }) {
+		warnings = append(warnings, c.gone[d].warnings(d)...)
+	}
 	return warnings
+}
+
+// trackGone keeps the warnings of a disk that has disappeared, because it has probably died. Nothing says which disk a
+// new one replaces, so it only counts them. It must be called before c.states is replaced.
+func (c *smartChecker) trackGone(disks []disk) {
+	if len(disks) >= c.fullCount {
+		c.gone = map[disk]smartState{}
+	} else {
+		for d, state := range c.states {
+			if !slices.Contains(disks, d) && state.report != nil && len(state.warnings(d)) > 0 {
+				c.gone[d] = smartState{report: state.report, isGone: true}
+			}
+		}
+	}
+	for _, d := range disks { // A disk can return under another name.
+		maps.DeleteFunc(c.gone, func(old disk, _ smartState) bool { return old == d || old.serial != "" && old.identity == d.identity })
+	}
+	if len(c.gone) == 0 {
+		c.fullCount = len(disks)
+	}
 }
 
 func (s smartState) after(report *smartReport, err error, now time.Time) smartState {
@@ -86,7 +116,10 @@ func (s smartState) warnings(d disk) (warnings []health.Warning) {
 		id.model = cmp.Or(s.report.Model, id.model) // The kernel cuts an ATA disk's model at 16 characters.
 		id.serial = cmp.Or(s.report.Serial, id.serial)
 		findings = s.report.findings()
-		if lasting && !slices.ContainsFunc(findings, func(f finding) bool { return f.code == health.DiskErrors }) {
+		isError := func(f finding) bool { return f.code == health.DiskErrors }
+		if s.isGone {
+			findings = append(slices.DeleteFunc(findings, isError), finding{health.DiskErrors, goneText})
+		} else if lasting && !slices.ContainsFunc(findings, isError) {
 			findings = append(findings, finding{health.DiskErrors, "no longer answers SMART queries: " + s.err.Error()})
 		}
 	case lasting:

@@ -8,6 +8,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/tripod-cluster/tripod/api/health"
+	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 )
 
 const (
@@ -136,7 +141,63 @@ func TestSMART_FollowsADiskOverTime(t *testing.T) {
 	after(smartInterval, 5)
 	after(smartRetryInterval, 6, "disk-errors ZX02: the disk /dev/sda (EXAMPLE HD4000, serial number ZX02) no longer answers SMART queries: open failed")
 	h.must(os.Remove(filepath.Join(h.sysfs, "block/sda")))
-	after(checkInterval, 6)
+	after(checkInterval, 6, "disk-errors ZX02: the disk /dev/sda (EXAMPLE HD4000, serial number ZX02) has disappeared")
+	h.addDisk("sdb", "ata2", "ATA", "ZX03")
+	h.answer(0, passed)
+	after(checkInterval, 7)
+}
+
+// A faulty disk keeps its warning until it is replaced, and a host whose disks are all replaced or back has no warning
+// of a disk that has disappeared.
+func TestProperty_VanishedDiskWarnsUntilItIsReplaced(t *testing.T) {
+	h := newFakeHost(t)
+	h.install("smartctl", `case "$*" in *faulty*) echo '{`+failed+`}';; *) echo '{`+passed+`}';; esac`)
+	property.Check(t, 15, func(r *rapid.T) {
+		h.sysfs = t.TempDir()
+		checker, now := smartChecker{sysfs: h.sysfs}, time.Now()
+		serials := rapid.SliceOfNDistinct(rapid.StringMatching(`(faulty|good)[0-3]`), 1, 4, rapid.ID).Draw(r, "disks")
+		var want []string
+		for _, serial := range serials {
+			if h.addDisk("sd"+serial, "ata1", "ATA", serial); strings.HasPrefix(serial, "faulty") {
+				want = append(want, serial)
+			}
+		}
+		subjects := func(code health.Code) (found []string) {
+			for _, w := range checker.check(t.Context(), now) {
+				if w.Code == code {
+					found = append(found, w.Subject)
+				}
+			}
+			slices.Sort(found)
+			return found
+		}
+		expect := func(code health.Code, want []string) {
+			if got := subjects(code); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+				r.Fatalf("got %s for %q, want it for %q", code, got, want)
+			}
+		}
+		expect(health.DiskHealthFailed, want)
+		vanished := rapid.Permutation(want).Draw(r, "order")
+		for i, serial := range vanished {
+			h.must(os.Remove(filepath.Join(h.sysfs, "block/sd"+serial)))
+			expect(health.DiskHealthFailed, want)
+			expect(health.DiskErrors, vanished[:i+1])
+		}
+		var returned []string
+		for i, serial := range vanished {
+			if got := subjects(health.DiskErrors); !slices.Contains(got, serial) {
+				r.Fatalf("got warnings for %q before the replacement of %s, want one for it", got, serial)
+			}
+			if rapid.Bool().Draw(r, "returns") {
+				h.addDisk("sdagain"+serial, "ata2", "ATA", serial)
+				returned = append(returned, serial)
+			} else {
+				h.addDisk(fmt.Sprint("sdnew", i), "ata2", "ATA", fmt.Sprint("new", i))
+			}
+		}
+		expect(health.DiskHealthFailed, returned)
+		expect(health.DiskErrors, nil)
+	})
 }
 
 func TestSMART_DiskWithoutDataIsAdvice(t *testing.T) {
