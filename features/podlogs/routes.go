@@ -12,6 +12,9 @@ import (
 // MaxPodsPerRequest bounds IdentityRequest.Pods.
 const MaxPodsPerRequest = 50
 
+// ReasonUnidentified is the MissingNode.Reason of a node whose answer lacks only pods without an Identity.
+const ReasonUnidentified = "it has left out a pod whose namespace no peer has confirmed; root can read that pod's logs on the node"
+
 var (
 	// NodeSearchRoute answers as podlogsapi.WriteAnswer does, with the records of Page.Candidates.
 	NodeSearchRoute = hostapi.Define[NodeQuery, hostapi.Raw](hostapi.Spec{
@@ -28,6 +31,8 @@ var (
 type NodeQuery struct {
 	Query        podlogsapi.Query `json:"query"`
 	NamespaceUID types.UID        `json:"namespaceUID"`
+	// NamespaceCreated decides only whether the answer mentions a pod without an identity. It gives no access to logs.
+	NamespaceCreated time.Time `json:"namespaceCreated,omitzero"`
 	// Window has the times for which the peer's page still has room.
 	Window Window `json:"window"`
 }

@@ -59,12 +59,19 @@ type pod struct {
 	identity *podlogs.Identity
 	// isIdentityUnsaved is set after a failed write, which the next sweep repeats.
 	isIdentityUnsaved bool
-	// answered is set once a peer has been asked about the pod, even if it could not identify it.
-	answered bool
-	living   bool
+	// firstSeen is the earliest time at which the pod is known to have been on this node, or zero.
+	firstSeen time.Time
+	living    bool
 	// exits has the ended containers whose logs are still in PodLogsDir. It is replaced, never changed.
 	exits map[runID]exitRecord
 	runs  []*run
+}
+
+// seenAt needs Archive.mu. It ignores a missing time.
+func (p *pod) seenAt(t time.Time) {
+	if t.Unix() > 0 && (p.firstSeen.IsZero() || t.Before(p.firstSeen)) {
+		p.firstSeen = t
+	}
 }
 
 // runID names one run of a container within its pod.
@@ -121,6 +128,10 @@ func (a *Archive) Observe(ref cri.Ref, containers []pods.Container) {
 		wake(a.podAdded)
 	}
 	p.living, p.exits = true, exits
+	p.seenAt(time.Now())
+	for _, c := range containers {
+		p.seenAt(c.CreatedAt)
+	}
 }
 
 func exitOf(c pods.Container) exitRecord {
@@ -200,7 +211,9 @@ func (a *Archive) livingLog(p *pod, id runID) string {
 
 // keep needs p.moving. The suffix distinguishes runs with the same number, as after the runtime has lost its state.
 func (a *Archive) keep(p *pod, id runID, suffix string, record exitRecord) {
-	record.Format, record.Archived = format, a.clock.now()
+	a.mu.Lock()
+	record.Format, record.Archived, record.PodFirstSeen = format, a.clock.now(), p.firstSeen
+	a.mu.Unlock()
 	r := &run{runID: id, pod: p, record: record, dir: filepath.Join(a.podDir(p), fmt.Sprintf("%s.%d.%s", id.container, id.restart, suffix))}
 	if err := r.moveFiles(a.livingLog(p, id)); err != nil {
 		a.cfg.Log.Warn("cannot keep all logs of an ended container", "pod", p.ref.Namespace+"/"+p.ref.Name, "container", id.container, "err", err)

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -163,7 +164,48 @@ func TestArchive_PodWithoutIdentityIsNeverFound(t *testing.T) {
 	wantAll(t, a, "incomplete")
 	a.KeepContainer(web.UID, crash)
 	removePod(t, a)
-	wantAll(t, a, "")
+	wantAll(t, a, "incomplete")
+	for _, q := range []podlogsapi.Query{{Kind: "pod", Name: "web-2"}, {Container: "other"}, {Since: epoch.Add(time.Hour).UnixNano()}} {
+		if got := find(t, a, "ns1", q); got != "" {
+			t.Errorf("%+v: got %q, want a complete and empty answer", q, got)
+		}
+	}
+}
+
+// The answer says that it lacks an unidentified pod of the current namespace. One of an earlier namespace leaves no trace,
+// even if its containers keep running, as on a node that was cut off.
+func TestProperty_UnidentifiedPodIsMentionedOnlyToItsNamespace(t *testing.T) {
+	property.Check(t, 40, func(r *rapid.T) {
+		a, c := openTestArchive(t), crash
+		offset := time.Duration(rapid.IntRange(-3, 3).Draw(r, "seconds from the namespace's creation")) * time.Second
+		c.CreatedAt = epoch.Add(offset)
+		for i := range rapid.IntRange(1, 3).Draw(r, "runs") {
+			if i > 0 {
+				a.KeepContainer(web.UID, c)
+				c.Attempt, c.CreatedAt = i, epoch.Add(time.Hour)
+			}
+			if rapid.Bool().Draw(r, "noded restarts") {
+				a = Open(a.cfg)
+			}
+			a.Observe(web, []pods.Container{c})
+			writeLog(t, a, fmt.Sprint(i, ".log"), entry(time.Hour, "stdout F secret"))
+		}
+		if rapid.Bool().Draw(r, "removed") {
+			if removePod(t, a); rapid.Bool().Draw(r, "noded restarts") {
+				a = Open(a.cfg)
+			}
+		}
+		q := rapid.SampledFrom([]podlogsapi.Query{{}, {Kind: "pod", Name: web.Name}, {Kind: "deployment", Name: "web"}}).Draw(r, "query")
+		q.Namespace = web.Namespace
+		records, got, err := a.Search(t.Context(), podlogs.NodeQuery{Query: q, NamespaceUID: "ns1", NamespaceCreated: epoch, Window: podlogs.WindowOf(q)})
+		var want podlogsapi.Summary
+		if offset >= 0 {
+			want.Missing = []podlogsapi.MissingNode{{Reason: podlogs.ReasonUnidentified}}
+		}
+		if err != nil || len(records) > 0 || !reflect.DeepEqual(got, want) {
+			r.Fatalf("got %d records, %+v and the error %v, want only %+v", len(records), got, err, want)
+		}
+	})
 }
 
 func TestArchive_PodThatWentAwayWithTheRuntimesState(t *testing.T) {

@@ -7,5 +7,5 @@
 //	NAMESPACE_POD_UID/CONTAINER.N.ID/exit.json  how run N of the container ended, and when it was archived
 //	NAMESPACE_POD_UID/CONTAINER.N.ID/TIME, last its rotated files, and its last one
 //
-// No search finds a pod without an identity.
+// No search finds a pod without an identity. The answer says that it lacks one, unless the pod is older than the namespace.
 package node

@@ -76,7 +76,6 @@ func (a *Archive) identify(ctx context.Context, peer hostapi.Target) (unidentifi
 		}
 		a.mu.Lock()
 		for _, p := range batch {
-			p.answered = true
 			if identity := identities[p.ref.UID]; identity.NamespaceUID != "" {
 				p.identity, identified = &identity, append(identified, p)
 			}

@@ -50,6 +50,8 @@ type exitRecord struct {
 	Finished time.Time       `json:"finished"`
 	// Archived is a reading of the archive's clock.
 	Archived time.Duration `json:"archivedNanoseconds"`
+	// PodFirstSeen carries pod.firstSeen over a restart.
+	PodFirstSeen time.Time `json:"podFirstSeen,omitzero"`
 }
 
 func unknownExit(finished time.Time) exitRecord {
@@ -140,6 +142,7 @@ func (a *Archive) loadPod(ref cri.Ref) error {
 			r.record, r.synced = unknownExit(modified), false
 			r.record.Archived = a.clock.base
 		}
+		p.seenAt(r.record.PodFirstSeen)
 		p.runs, a.runs = append(p.runs, r), append(a.runs, r)
 	}
 	return err

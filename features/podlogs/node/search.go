@@ -16,8 +16,6 @@ import (
 // drainTime is how long after a container's end the runtime may still write its last lines.
 const drainTime = int64(10 * time.Second)
 
-var errUnidentified = errors.New("no peer has confirmed the namespace of a pod yet")
-
 // search is the state of one query on this node.
 type search struct {
 	archive *Archive
@@ -37,8 +35,8 @@ type openRun struct {
 
 // Search returns the candidates for a page. If it could not read everything, Summary.Missing has one entry.
 func (a *Archive) Search(ctx context.Context, q podlogs.NodeQuery) ([]*podlogsapi.Record, podlogsapi.Summary, error) {
-	selected, err := a.selectPods(q)
-	errs := []error{err}
+	selected, unidentified := a.selectPods(q)
+	var errs []error
 	s := &search{archive: a, query: q, page: podlogs.NewPage(q.Query)}
 	if len(selected) > 0 {
 		if err := a.slots.Acquire(ctx, q.Query.Namespace); err != nil {
@@ -57,34 +55,47 @@ func (a *Archive) Search(ctx context.Context, q podlogs.NodeQuery) ([]*podlogsap
 	if err := errors.Join(errs...); err != nil {
 		a.cfg.Log.Warn("a search of container logs is incomplete", "namespace", q.Query.Namespace, "err", err)
 		summary.Missing = []podlogsapi.MissingNode{{}}
+	} else if slices.ContainsFunc(unidentified, s.hasLogs) {
+		summary.Missing = []podlogsapi.MissingNode{{Reason: podlogs.ReasonUnidentified}}
 	}
 	return s.page.Candidates(), summary, nil
 }
 
-// selectPods returns the query's pods, and an error if further ones could belong to it.
-func (a *Archive) selectPods(q podlogs.NodeQuery) (selected []*pod, err error) {
+// selectPods returns the query's pods, and those without an identity that could belong to it. A pod that this node saw
+// before the namespace was created is from an earlier one, so the answer must not depend on it.
+func (a *Archive) selectPods(q podlogs.NodeQuery) (selected, unidentified []*pod) {
 	kind, name := q.Query.Kind, q.Query.Name
-	var undecided []*pod
 	a.mu.Lock()
+	defer a.mu.Unlock()
 	for _, p := range a.pods {
 		switch {
 		case p.ref.Namespace != q.Query.Namespace, kind == "pod" && p.ref.Name != name:
 		case p.identity == nil:
-			if p.living && !p.answered {
-				undecided = append(undecided, p)
+			if !p.firstSeen.Before(q.NamespaceCreated) {
+				unidentified = append(unidentified, p)
 			}
 		case p.identity.NamespaceUID != q.NamespaceUID:
 		case kind == "" || kind == "pod" || slices.Contains(p.identity.Workloads, kind+"/"+name):
 			selected = append(selected, p)
 		}
 	}
-	a.mu.Unlock()
-	for _, p := range undecided {
-		if ids, err := livingRuns(cri.LogDir(a.cfg.PodLogsDir, p.ref)); err != nil || len(ids) > 0 {
-			return selected, errors.Join(err, errUnidentified)
-		}
+	return selected, unidentified
+}
+
+// hasLogs reports whether a pod has, or may have, logs of the query's container and time.
+func (s *search) hasLogs(p *pod) bool {
+	living, archived, err := s.openPod(p)
+	for _, r := range living {
+		r.files.close()
 	}
-	return selected, nil
+	return err != nil || len(living) > 0 || slices.ContainsFunc(archived, func(r *run) bool {
+		return s.selects(r.runID) && !r.record.endedBefore(s.query.Query.Since)
+	})
+}
+
+// endedBefore reports whether a run can have no line at or after t. It does not trust a clock that has jumped back.
+func (r exitRecord) endedBefore(t int64) bool {
+	return r.Finished.UnixNano()+drainTime < t && !r.Exit.Started.After(r.Finished)
 }
 
 func (s *search) window() podlogs.Window { return s.page.Window().Intersect(s.query.Window) }
@@ -109,7 +120,7 @@ func (s *search) searchPod(ctx context.Context, p *pod) error {
 			continue
 		}
 		s.runs++
-		if r.record.Finished.UnixNano()+drainTime < s.window().From && !r.record.Exit.Started.After(r.record.Finished) {
+		if r.record.endedBefore(s.window().From) {
 			continue
 		}
 		files, err := openArchived(r.dir)

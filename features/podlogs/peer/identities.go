@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	appsv1 "k8s.io/api/apps/v1"
@@ -29,7 +30,8 @@ var localRead = metav1.GetOptions{ResourceVersion: "0"}
 type namespace struct {
 	uid types.UID
 	// created is a revision of the store.
-	created int64
+	created      int64
+	creationTime time.Time
 }
 
 // currentNamespace checks the object against the store, because a cache could still have its predecessor.
@@ -45,7 +47,7 @@ func (s *server) currentNamespace(ctx context.Context, client kubernetes.Interfa
 	if len(stored.Kvs) == 0 || revisionOf(object) < stored.Kvs[0].CreateRevision {
 		return namespace{}, apierrors.NewNotFound(corev1.Resource("namespaces"), name)
 	}
-	return namespace{uid: object.UID, created: stored.Kvs[0].CreateRevision}, nil
+	return namespace{uid: object.UID, created: stored.Kvs[0].CreateRevision, creationTime: object.CreationTimestamp.Time}, nil
 }
 
 // revisionOf returns 0, which fails every check, if the object has no revision.

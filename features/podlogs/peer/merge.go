@@ -11,7 +11,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/controlplane/hostclient"
 	"github.com/tripod-cluster/tripod/features/podlogs"
@@ -31,6 +30,7 @@ const (
 var (
 	errInvalidAnswer = errors.New("its answer is not valid")
 	errIncomplete    = errors.New("it could not search all logs: see `journalctl -u noded` there")
+	errUnidentified  = errors.New(podlogs.ReasonUnidentified)
 )
 
 // selectNodes returns the named nodes, or all if there are no names.
@@ -54,9 +54,9 @@ func (s *server) selectNodes(names []string) (hosts []hostclient.Host, unknown [
 
 // merge collects the nodes' answers to one query.
 type merge struct {
-	server       *server
-	query        podlogsapi.Query
-	namespaceUID types.UID
+	server    *server
+	query     podlogsapi.Query
+	namespace namespace
 
 	mu      sync.Mutex
 	page    *podlogs.Page
@@ -107,7 +107,7 @@ func (m *merge) addResults(results []hostclient.Result[int]) {
 // explain passes on no text of a node, and no address.
 func explain(err error) string {
 	switch {
-	case errors.Is(err, errInvalidAnswer), errors.Is(err, errIncomplete):
+	case errors.Is(err, errInvalidAnswer), errors.Is(err, errIncomplete), errors.Is(err, errUnidentified):
 		return err.Error()
 	case errors.Is(err, hostapi.ErrUnsupported):
 		return "it cannot search logs, because it runs kubelet or an earlier noded"
@@ -125,7 +125,7 @@ func (m *merge) ask(ctx context.Context, host hostclient.Host) (containers int, 
 		return 0, context.DeadlineExceeded
 	}
 	m.mu.Lock()
-	q := podlogs.NodeQuery{Query: m.query, NamespaceUID: m.namespaceUID, Window: m.page.Window()}
+	q := podlogs.NodeQuery{Query: m.query, NamespaceUID: m.namespace.uid, NamespaceCreated: m.namespace.creationTime, Window: m.page.Window()}
 	m.mu.Unlock()
 	q.Query.Nodes = nil
 	response, err := hostapi.Open(ctx, m.server.target(host), podlogs.NodeSearchRoute, q)
@@ -146,10 +146,13 @@ func (m *merge) ask(ctx context.Context, host hostclient.Host) (containers int, 
 		m.page.Add(&r)
 		return nil
 	})
-	if err == nil && len(summary.Missing) > 0 {
-		err = errIncomplete
+	switch {
+	case err != nil || len(summary.Missing) == 0:
+		return summary.Containers, err
+	case summary.Missing[0].Reason == podlogs.ReasonUnidentified:
+		return summary.Containers, errUnidentified
 	}
-	return summary.Containers, err
+	return summary.Containers, errIncomplete
 }
 
 var reasonPattern = regexp.MustCompile(`^[[:print:]]{0,128}$`)

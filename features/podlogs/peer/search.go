@@ -10,7 +10,6 @@ import (
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apiserver/pkg/audit"
 	"k8s.io/apiserver/pkg/authentication/user"
 
@@ -36,7 +35,7 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 		route.Errors.Write(w, err)
 		return
 	}
-	namespaceUID, err := s.authorize(ctx, caller, q)
+	current, err := s.authorize(ctx, caller, q)
 	if err != nil {
 		route.Errors.Write(w, err)
 		return
@@ -44,8 +43,8 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 	ticket, now := "", time.Now()
 	switch {
 	case r.URL.Path == podlogsapi.SearchRoute.Path:
-		ticket = s.tickets.Issue(caller.GetName(), string(namespaceUID), q, now)
-	case s.tickets.Accepts(caller.GetName(), string(namespaceUID), q, now):
+		ticket = s.tickets.Issue(caller.GetName(), string(current.uid), q, now)
+	case s.tickets.Accepts(caller.GetName(), string(current.uid), q, now):
 		q.Since = max(q.Since, now.Add(-podlogsapi.FollowWindow).UnixNano())
 	default:
 		route.Errors.Write(w, hostapi.WithStatus(http.StatusPreconditionRequired, errors.New("the poll has no current ticket: get one from "+route.Path)))
@@ -62,22 +61,22 @@ func (s *server) serveSearch(w http.ResponseWriter, r *http.Request) {
 		route.Errors.Write(w, err)
 		return
 	}
-	m := &merge{server: s, query: q, namespaceUID: namespaceUID, page: podlogs.NewPage(q), summary: podlogsapi.Summary{Began: time.Now().UTC(), Missing: unknown, Ticket: ticket}}
+	m := &merge{server: s, query: q, namespace: current, page: podlogs.NewPage(q), summary: podlogsapi.Summary{Began: time.Now().UTC(), Missing: unknown, Ticket: ticket}}
 	m.askAll(ctx, hosts)
 	records := m.page.Finish(&m.summary)
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	_ = podlogsapi.WriteAnswer(w, records, m.summary) // The client reports an answer that ends early.
 }
 
-// authorize returns the UID of the namespace whose logs the user may read. A refusal does not reveal what exists.
-func (s *server) authorize(ctx context.Context, caller user.Info, q podlogsapi.Query) (types.UID, error) {
+// authorize returns the namespace whose logs the user may read. A refusal does not reveal what exists.
+func (s *server) authorize(ctx context.Context, caller user.Info, q podlogsapi.Query) (namespace, error) {
 	if err := q.Validate(); err != nil {
-		return "", hostapi.WithStatus(http.StatusBadRequest, err)
+		return namespace{}, hostapi.WithStatus(http.StatusBadRequest, err)
 	}
 	audit.AddAuditAnnotation(ctx, auditAnnotation, path.Join(q.Namespace, q.Kind, q.Name))
 	client, err := s.client()
 	if err != nil {
-		return "", err
+		return namespace{}, err
 	}
 	// Without a name, the review fails for a role that lists resourceNames.
 	right := &authorizationv1.ResourceAttributes{Verb: "get", Version: "v1", Resource: "pods", Subresource: "log", Namespace: q.Namespace}
@@ -87,14 +86,14 @@ func (s *server) authorize(ctx context.Context, caller user.Info, q podlogsapi.Q
 	}
 	allowed, err := useraccess.Review(ctx, client, caller, right)
 	if err != nil {
-		return "", fmt.Errorf("check access: %w", err)
+		return namespace{}, fmt.Errorf("check access: %w", err)
 	}
 	if !allowed {
-		return "", useraccess.Forbidden(fmt.Sprintf("user %q cannot get pods/log of %s in the namespace %q", caller.GetName(), what, q.Namespace))
+		return namespace{}, useraccess.Forbidden(fmt.Sprintf("user %q cannot get pods/log of %s in the namespace %q", caller.GetName(), what, q.Namespace))
 	}
 	current, err := s.currentNamespace(ctx, client, q.Namespace)
 	if apierrors.IsNotFound(err) {
-		return "", hostapi.WithStatus(http.StatusNotFound, fmt.Errorf("the namespace %q does not exist; the logs of a deleted one are only for root, in /var/log/pods-ended on the nodes", q.Namespace))
+		return namespace{}, hostapi.WithStatus(http.StatusNotFound, fmt.Errorf("the namespace %q does not exist; the logs of a deleted one are only for root, in /var/log/pods-ended on the nodes", q.Namespace))
 	}
-	return current.uid, err
+	return current, err
 }

@@ -48,7 +48,7 @@ func newTestServer(t *testing.T, hosts map[string]mockHost, objects ...runtime.O
 	local := store.New(store.Options{})
 	for _, name := range []string{"shop", "stale"} {
 		local.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry/namespaces/" + name)}})
-		objects = append(objects, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, UID: "ns1", ResourceVersion: "2"}})
+		objects = append(objects, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, UID: "ns1", ResourceVersion: "2", CreationTimestamp: metav1.Unix(1000, 0)}})
 	}
 	if got := local.Revision(); got != 3 {
 		t.Fatalf("got revision %d, want 3", got)
@@ -116,6 +116,22 @@ func TestSearch_MergesAnswersAndNamesMissingNodes(t *testing.T) {
 	}
 	if want := []string{"cut", "down", "long", "loud", "old", "other-pod"}; !slices.Equal(missing, want) {
 		t.Errorf("got the missing nodes %q, want %q", missing, want)
+	}
+}
+
+func TestSearch_NamesANodeWithAnUnidentifiedPod(t *testing.T) {
+	lacking := func(reason string) mockHost {
+		return func(w http.ResponseWriter, r *http.Request) {
+			if q, err := podlogs.NodeSearchRoute.Decode(r); err == nil && q.NamespaceCreated.Unix() == 1000 {
+				_ = podlogsapi.WriteAnswer(w, nil, podlogsapi.Summary{Missing: []podlogsapi.MissingNode{{Reason: reason}}}) // A recorder cannot fail.
+			}
+		}
+	}
+	s := newTestServer(t, map[string]mockHost{"a": lacking(podlogs.ReasonUnidentified), "b": lacking("its own text")})
+	_, summary, err := searchAs(t, s, member, podlogsapi.Query{Namespace: "shop"})
+	want := []podlogsapi.MissingNode{{Node: "a", Reason: podlogs.ReasonUnidentified}, {Node: "b", Reason: errIncomplete.Error()}}
+	if err != nil || !slices.Equal(summary.Missing, want) {
+		t.Errorf("got %+v and the error %v, want %+v", summary.Missing, err, want)
 	}
 }
 
