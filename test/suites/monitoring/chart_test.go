@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
-// expectedGaps has the selectors that may match no series. docs/operate/monitoring.md lists the permanent ones.
+// expectedGaps has the selectors that may match no series. docs/operate/prometheus.md lists the permanent ones.
 var expectedGaps = []struct {
 	reason   string
 	selector *regexp.Regexp
