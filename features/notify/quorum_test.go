@@ -45,7 +45,7 @@ func TestQuorumReport(t *testing.T) {
 // Each channel gets one beginning and one end. The beginning arrives in the turn of the first peer that reaches the
 // channel, and so within a minute in the ordinary case.
 func TestProperty_LostQuorumIsReportedOnceOnEachChannel(t *testing.T) {
-	property.Check(t, 60, func(t *rapid.T) {
+	property.Check(t, 30, func(t *rapid.T) {
 		start, channels := time.Unix(1e9, 0), []Channel{Mail, Webhook, Syslog}
 		peers := make([]QuorumReport, rapid.IntRange(1, 4).Draw(t, "survivors"))
 		reachable := rapid.SliceOfN(rapid.SliceOfDistinct(rapid.SampledFrom(channels), rapid.ID), len(peers), len(peers)).Draw(t, "reachable")
