@@ -164,7 +164,7 @@ func parseConfig(path string, b []byte) (Config, error) {
 	if err := yamlfile.UnmarshalStrict(b, &c); err != nil {
 		return c, fmt.Errorf("%s: %w", path, yamlfile.WithWhitespaceHint(explainDecodeError(b, err), b))
 	}
-	if err := checkDuplicateKeys(b, reflect.TypeFor[Config]()); err != nil {
+	if err := checkKeys(b, reflect.TypeFor[Config]()); err != nil {
 		return c, fmt.Errorf("%s: %w", path, err)
 	}
 	if err := c.validate(); err != nil {
@@ -175,6 +175,9 @@ func parseConfig(path string, b []byte) (Config, error) {
 
 // explainDecodeError restates an error of the decoder in the file's terms.
 func explainDecodeError(file []byte, err error) error {
+	if strings.Contains(err.Error(), "json: unknown field") { // This error has no type, and does not name the section.
+		return cmp.Or(checkKeys(file, reflect.TypeFor[Config]()), err)
+	}
 	var wrongType *json.UnmarshalTypeError
 	if document, syntaxErr := yamlfile.ToJSON(file); syntaxErr == nil && errors.As(err, &wrongType) {
 		forms := yamlfile.Descriptions{Scalars: map[reflect.Type]string{reflect.TypeFor[Size](): "a size such as 100Gi"}}

@@ -111,7 +111,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	for text, want := range map[string]string{
 		"controllerQPS: -1":                  "controllerQPS: -1 is out of range",
 		"controllerBurst: 5":                 "controllerBurst: 5 means nothing without controllerQPS",
-		"apiPrt: 6443":                       `unknown field "apiPrt"`,
+		"apiPrt: 6443":                       "apiPrt: unknown key: did you mean apiPort?",
 		"apiPort: 1\napiPort: 2":             `"apiPort" already`,
 		"apiPort: many":                      "apiPort",
 		"name: Host_1":                       `name: "Host_1" is not a DNS name`,

@@ -32,7 +32,7 @@ func TestConfig_PrintsAndValidatesFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "controld.yaml")
 	for text, want := range map[string]struct{ printed, fails string }{
 		"apiPort: 7443\n": {"apiPort: 7443", ""},
-		"apiPrt: 7443\n":  {"", `unknown field "apiPrt"`},
+		"apiPrt: 7443\n":  {"", "apiPrt: unknown key: did you mean apiPort?"},
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
