@@ -53,7 +53,7 @@ func TestBench(t *testing.T) {
 			t.Logf("%d nodes: %s: %.2f %s", size, name, value, unit) // This keeps the results of a run that fails later.
 			figures = append(figures, figure.Alone(fmt.Sprintf("%d nodes: %s", size, name), unit, value))
 		}
-		add("peers' CPU without a console, before", "% of a CPU", s.cpuPercent(t, window))
+		add("peers' CPU without a console, before", "% of a CPU", s.cpuPercent(t, "before", window))
 		var times []time.Duration
 		for range runs {
 			began := time.Now()
@@ -65,16 +65,17 @@ func TestBench(t *testing.T) {
 		add("first page, median", "ms", figure.Milliseconds(figure.Quantile(times, 0.5)))
 		for _, view := range views {
 			stop := s.openConsole(t, chromium, view.route, view.selector)
-			add("peers' CPU with the page "+view.name, "% of a CPU", s.cpuPercent(t, window))
+			add("peers' CPU with the page "+view.name, "% of a CPU", s.cpuPercent(t, view.name, window))
 			stop()
 		}
-		add("peers' CPU without a console, after", "% of a CPU", s.cpuPercent(t, window))
+		add("peers' CPU without a console, after", "% of a CPU", s.cpuPercent(t, "after", window))
 	}
 	must(t, figure.Publish(outputDir, "console", append(figures, figure.Load())))
 }
 
 // cpuPercent measures all three peers together.
-func (s *site) cpuPercent(t *testing.T, window time.Duration) float64 {
+func (s *site) cpuPercent(t *testing.T, name string, window time.Duration) float64 {
+	defer s.Profile(t, fmt.Sprintf("%d nodes %s", s.deployments, name), window)()
 	before, began := s.CPU(t), time.Now()
 	time.Sleep(window)
 	return 100 * float64(s.CPU(t)-before) / float64(time.Since(began))
