@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,10 +50,19 @@ var errStop = errors.New("the iteration was stopped")
 // eachValue visits the decrypted values under a prefix that ends with a slash. It continues after a value that fails,
 // and returns the first such error.
 func (r *ObjectReader) eachValue(ctx context.Context, prefix string, visit func([]byte) error) (first error) {
-	request := &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(strings.TrimSuffix(prefix, "/") + "0"), Limit: pageSize, Serializable: true}
-	request.MinModRevision = r.MinRevision
-	for ctx.Err() == nil {
-		page, err := r.Range(ctx, request)
+	// The pages are ranges of keys. With a limit instead, the store would count all remaining keys for each page.
+	keys, err := r.Range(ctx, &pb.RangeRequest{
+		Key: []byte(prefix), RangeEnd: []byte(strings.TrimSuffix(prefix, "/") + "0"), MinModRevision: r.MinRevision, KeysOnly: true, Serializable: true,
+	})
+	if err != nil {
+		return fmt.Errorf("read the store: %w", err)
+	}
+	for chunk := range slices.Chunk(keys.Kvs, pageSize) {
+		if ctx.Err() != nil {
+			break
+		}
+		end := append(bytes.Clone(chunk[len(chunk)-1].Key), 0)
+		page, err := r.Range(ctx, &pb.RangeRequest{Key: chunk[0].Key, RangeEnd: end, MinModRevision: r.MinRevision, Serializable: true})
 		if err != nil {
 			return fmt.Errorf("read the store: %w", err)
 		}
@@ -67,13 +77,9 @@ func (r *ObjectReader) eachValue(ctx context.Context, prefix string, visit func(
 			if err != nil {
 				first = cmp.Or(first, fmt.Errorf("read %s: %w", kv.Key, err))
 			}
-			request.Key = append(bytes.Clone(kv.Key), 0)
-		}
-		if !page.More {
-			return first
 		}
 	}
-	return ctx.Err()
+	return cmp.Or(ctx.Err(), first)
 }
 
 // eachObject is like eachValue for the objects under /registry/RESOURCE/. Custom resources are unstructured.
