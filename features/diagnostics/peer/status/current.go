@@ -15,9 +15,10 @@ import (
 const maxCheckAge = 3 * detailedCheckInterval
 
 // Current returns the state of the peers and nodes, with the warnings of the last periodic checks. It is cheap enough
-// for every second, and records nothing. It lacks the fields of the features.
+// for every second, and records nothing. It lacks the fields of the features. The caller must not modify the nodes' maps.
 func (c *Collector) Current(ctx context.Context) peer.Status {
 	s := c.statusWith(ctx, nil)
+	s.Nodes = c.nodeStatuses.get(c.API.CachedNodes())
 	s.Health = withRecorded(c.Health.WithSince(basicChecks, time.Now(), s.BasicWarnings()), c.Health.Active())
 	if last := c.lastComplete.Load(); s.Ready && (last == nil || time.Since(*last) > maxCheckAge) {
 		s.Health = append(s.Health, feature.Unchecked(s.Name, "everything", errors.New("this peer has not finished its periodic checks recently")))

@@ -32,11 +32,12 @@ import (
 // Collector combines the state of Raft and of the nodes with the contributions of all features.
 type Collector struct {
 	*feature.Peer
-	features    func() feature.List
-	problems    *problems.Reporter
-	detailed    checkSchedule
-	loggedNames loggedNames
-	started     time.Time
+	features     func() feature.List
+	problems     *problems.Reporter
+	detailed     checkSchedule
+	loggedNames  loggedNames
+	nodeStatuses nodeStatusCache
+	started      time.Time
 	// lastComplete is when the last run of the detailed checks that was recorded began.
 	lastComplete atomic.Pointer[time.Time]
 }
@@ -116,10 +117,14 @@ func (c *Collector) Status(ctx context.Context) peer.Status {
 
 // basicStatus returns the fields that peer.Status.BasicWarnings needs. It makes no API request.
 func (c *Collector) basicStatus(ctx context.Context) peer.Status {
-	return c.statusWith(ctx, c.features())
+	s := c.statusWith(ctx, c.features())
+	for _, n := range c.API.CachedNodes() {
+		s.Nodes = append(s.Nodes, nodeStatus(n))
+	}
+	return s
 }
 
-// statusWith returns the state of Raft and of the cached nodes, and the fields of the given features.
+// statusWith returns the state of Raft, and the fields of the given features.
 func (c *Collector) statusWith(ctx context.Context, features feature.List) peer.Status {
 	starting := c.Readiness.Starting() // It is read first, because the start can end while the other peers are asked.
 	raft := c.Raft.Status(ctx)
@@ -172,9 +177,6 @@ func (c *Collector) statusWith(ctx context.Context, features feature.List) peer.
 		if f.Status != nil {
 			f.Status(&s)
 		}
-	}
-	for _, n := range c.API.CachedNodes() {
-		s.Nodes = append(s.Nodes, nodeStatus(n))
 	}
 	s.Duties = c.problems.LeaderTasks()
 	return s
