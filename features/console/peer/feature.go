@@ -95,10 +95,15 @@ func setPodSources(sources *Sources, api feature.API) {
 		}
 		return index.Get(node), nil
 	}
-	sources.podsVersion = func() string {
-		if pods, err := informer(); err == nil {
-			return pods.LastSyncResourceVersion()
+	tracker := newPodTracker()
+	sources.summarizePods = func(ctx context.Context) (podSummary, error) {
+		pods, err := informer()
+		if err != nil {
+			return podSummary{}, err
 		}
-		return ""
+		if err := tracker.follow(ctx, pods); err != nil {
+			return podSummary{}, err
+		}
+		return tracker.summary(), nil
 	}
 }

@@ -44,14 +44,13 @@ type Sources struct {
 	operations func(context.Context) ([]operation.Status, error)
 	nodes      func() ([]*corev1.Node, error)
 	// pods takes an empty namespace for all.
-	pods       func(namespace string, selector labels.Selector) ([]*podtable.Row, error)
-	podsOnNode func(node string) ([]*podtable.Row, error)
-	// podsVersion changes with any pod, shortly before the pods show that.
-	podsVersion  func() string
-	namespaces   func() ([]*corev1.Namespace, error)
-	roleBindings func() ([]*rbacv1.RoleBinding, error)
-	objects      func(context.Context) (*supportbundle.ObjectReader, error)
-	history      func(context.Context) (history, error)
+	pods          func(namespace string, selector labels.Selector) ([]*podtable.Row, error)
+	podsOnNode    func(node string) ([]*podtable.Row, error)
+	summarizePods func(context.Context) (podSummary, error)
+	namespaces    func() ([]*corev1.Namespace, error)
+	roleBindings  func() ([]*rbacv1.RoleBinding, error)
+	objects       func(context.Context) (*supportbundle.ObjectReader, error)
+	history       func(context.Context) (history, error)
 }
 
 // none is the key of a memo that has one value.
@@ -104,7 +103,7 @@ func newParts(s Sources, adjust func(schedule) schedule) *parts {
 		defer cancel()
 		return s.operations(ctx)
 	})
-	p.podSummary.schedule, p.podSummary.compute = adjust(live), s.readPodSummary
+	single(&p.podSummary, adjust(live), s.summarizePods)
 	p.controllers.schedule, p.controllers.compute = adjust(live), func(ctx context.Context, _ none, previous controllers) (controllers, error) {
 		return readControllers(ctx, s.objects, previous)
 	}

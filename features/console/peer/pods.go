@@ -4,64 +4,17 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/features/console/consoleapi"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
-// podSummary is the result of one pass over all pods.
-type podSummary struct {
-	countByNode map[string]int
-	// standalone has the pods that belong to none of the listed controllers, in the order of compareWorkloads.
-	standalone []*workload
-
-	// version is Sources.podsVersion before the pass. settled is set if the previous pass saw the same one.
-	version string
-	settled bool
-	made    time.Time
-}
-
-// maxPodSummaryAge bounds the effect of a cache that is far behind its version.
-const maxPodSummaryAge = 10 * time.Second
-
-// readPodSummary skips the pass while no pod changes.
-func (s Sources) readPodSummary(_ context.Context, _ none, previous podSummary) (podSummary, error) {
-	version := s.podsVersion()
-	unchanged := version != "" && version == previous.version
-	if unchanged && previous.settled && time.Since(previous.made) < maxPodSummaryAge {
-		return previous, nil
-	}
-	rows, err := s.pods("", labels.Everything())
-	if err != nil {
-		return podSummary{}, err
-	}
-	summary := summarizePods(rows)
-	summary.version, summary.settled, summary.made = version, unchanged, time.Now()
-	return summary, nil
-}
-
-func summarizePods(pods []*podtable.Row) podSummary {
-	s := podSummary{countByNode: map[string]int{}}
-	for _, pod := range pods {
-		if !pod.Terminal() {
-			s.countByNode[pod.NodeName]++
-		}
-		if !hasListedController(pod) {
-			s.standalone = append(s.standalone, podAsWorkload(pod))
-		}
-	}
-	slices.SortFunc(s.standalone, compareWorkloads)
-	return s
-}
-
 func (b *builder) summaryOfPods(ctx context.Context) podSummary {
-	if b.pods == nil {
+	if b.summarizePods == nil {
 		return podSummary{}
 	}
 	if summary := b.podSummary.get(ctx, none{}); b.known("the pods", summary.err) {

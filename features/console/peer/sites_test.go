@@ -143,7 +143,7 @@ func (s *testSite) read(_ context.Context, r *pb.RangeRequest) (*pb.RangeRespons
 	defer s.mu.Unlock()
 	found := &pb.RangeResponse{}
 	for _, key := range slices.Sorted(maps.Keys(s.stored)) {
-		if key >= string(r.Key) && key < string(r.RangeEnd) {
+		if key == string(r.Key) || key > string(r.Key) && key < string(r.RangeEnd) {
 			found.Kvs = append(found.Kvs, s.stored[key])
 		}
 	}
@@ -190,8 +190,14 @@ func (s *testSite) sources() Sources {
 		pods: func(namespace string, _ labels.Selector) ([]*podtable.Row, error) {
 			return slices.DeleteFunc(slices.Clone(s.pods), func(p *podtable.Row) bool { return namespace != "" && p.Namespace != namespace }), nil
 		},
-		podsOnNode:  func(string) ([]*podtable.Row, error) { return slices.Clone(s.pods), nil },
-		podsVersion: func() string { return "1" },
+		podsOnNode: func(string) ([]*podtable.Row, error) { return slices.Clone(s.pods), nil },
+		summarizePods: func(context.Context) (podSummary, error) {
+			tracker := newPodTracker()
+			for _, pod := range s.pods {
+				tracker.replace(nil, pod)
+			}
+			return tracker.summary(), nil
+		},
 		roleBindings: func() (bindings []*rbacv1.RoleBinding, _ error) {
 			for _, namespace := range s.namespaces { // A binding alone, to a role without rights, must show nothing.
 				bindings = append(bindings, &rbacv1.RoleBinding{ObjectMeta: objectMeta(namespace.Name, "b"), Subjects: []rbacv1.Subject{{Kind: "User", Name: "ann"}}})

@@ -25,7 +25,7 @@ type storedItem[T any] struct {
 
 type objectSource = func(context.Context) (*supportbundle.ObjectReader, error)
 
-// readStored reads /registry/PATH/, and decodes only the objects that have changed since previous was read. If some cannot
+// readStored reads /registry/PATH/, and fetches only the objects that have changed since previous was read. If some cannot
 // be read, it returns the others with an error. summarize returns nil for an object of another type.
 func readStored[T any](ctx context.Context, source objectSource, path string, previous stored[T], summarize func(runtime.Object) *T) (stored[T], error) {
 	objects, err := source(ctx)
@@ -33,7 +33,7 @@ func readStored[T any](ctx context.Context, source objectSource, path string, pr
 		return nil, err
 	}
 	prefix := "/registry/" + path
-	found, err := objects.Range(ctx, &pb.RangeRequest{Key: []byte(prefix + "/"), RangeEnd: []byte(prefix + "0"), Serializable: true})
+	found, err := objects.Range(ctx, &pb.RangeRequest{Key: []byte(prefix + "/"), RangeEnd: []byte(prefix + "0"), KeysOnly: true, Serializable: true})
 	if err != nil {
 		return nil, fmt.Errorf("read the store: %w", err)
 	}
@@ -47,6 +47,14 @@ func readStored[T any](ctx context.Context, source objectSource, path string, pr
 			current = append(current, previous[0])
 			continue
 		}
+		changed, err := objects.Range(ctx, &pb.RangeRequest{Key: kv.Key, Serializable: true})
+		if err != nil {
+			return nil, fmt.Errorf("read the store: %w", err)
+		}
+		if len(changed.Kvs) == 0 { // It has just been deleted.
+			continue
+		}
+		kv = changed.Kvs[0]
 		object, err := objects.Decode(string(kv.Key), kv.Value)
 		if err != nil {
 			firstErr = cmp.Or(firstErr, fmt.Errorf("read %s: %w", kv.Key, err))
