@@ -9,7 +9,7 @@ var (
 	})
 	NotificationsOff = define(Definition{
 		Code: "notifications-off", Severity: SeverityInfo, Page: "operate/notifications.md",
-		Title:    "The site tells nobody of its warnings",
+		Title:    "No notification channel is configured",
 		NextStep: "Set notifyMail, notifyWebhook or notifySyslog in controld.yaml, and run `systemctl reload controld` and `controld notify test`.",
 	})
 )
