@@ -29,10 +29,9 @@ var views = []struct{ name, route, selector string }{
 }
 
 func TestBench(t *testing.T) {
-	// A window of three minutes holds one run of the peers' periodic checks, whenever it starts.
-	outputDir, sizes, runs, window := os.Getenv("TRIPOD_BENCH"), []int{3, 1000}, 5, 3*time.Minute
+	outputDir, sizes, runs, window := os.Getenv("TRIPOD_BENCH"), []int{3, 1000}, 5, time.Minute
 	if outputDir == "" {
-		sizes, runs, window = sizes[:1], 1, 3*time.Second
+		sizes, runs, window = sizes[:1], 1, 4*time.Second
 	}
 	if text := os.Getenv("WINDOW"); text != "" {
 		var err error
@@ -53,7 +52,6 @@ func TestBench(t *testing.T) {
 			t.Logf("%d nodes: %s: %.2f %s", size, name, value, unit) // This keeps the results of a run that fails later.
 			figures = append(figures, figure.Alone(fmt.Sprintf("%d nodes: %s", size, name), unit, value))
 		}
-		add("peers' CPU without a console, before", "% of a CPU", s.cpuPercent(t, "before", window))
 		var times []time.Duration
 		for range runs {
 			began := time.Now()
@@ -63,22 +61,21 @@ func TestBench(t *testing.T) {
 		}
 		add("first page, first run", "ms", figure.Milliseconds(times[0]))
 		add("first page, median", "ms", figure.Milliseconds(figure.Quantile(times, 0.5)))
+		stopChanges := s.keepChanging(t)
 		for _, view := range views {
 			stop := s.openConsole(t, chromium, view.route, view.selector)
-			add("peers' CPU with the page "+view.name, "% of a CPU", s.cpuPercent(t, view.name, window))
+			opening := s.measureCPU(t, view.name+" opening", window/4)
+			open := s.measureCPU(t, view.name, window)
 			stop()
+			add(view.name+": the peers in all", "% of a CPU", 100*float64(open.total)/float64(window))
+			if profileDir != "" {
+				add(view.name+": the console's share", "% of a CPU", 100*float64(open.console)/float64(window))
+				add(view.name+": the console's share just after opening", "ms", figure.Milliseconds(opening.console))
+			}
 		}
-		add("peers' CPU without a console, after", "% of a CPU", s.cpuPercent(t, "after", window))
+		stopChanges()
 	}
 	must(t, figure.Publish(outputDir, "console", append(figures, figure.Load())))
-}
-
-// cpuPercent measures all three peers together.
-func (s *site) cpuPercent(t *testing.T, name string, window time.Duration) float64 {
-	defer s.Profile(t, fmt.Sprintf("%d nodes %s", s.deployments, name), window)()
-	before, began := s.CPU(t), time.Now()
-	time.Sleep(window)
-	return 100 * float64(s.CPU(t)-before) / float64(time.Since(began))
 }
 
 // openConsole starts the command, opens the address that it prints, and returns when the page has its data.

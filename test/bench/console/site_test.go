@@ -6,12 +6,15 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -73,6 +76,35 @@ func (s *site) grow(t *testing.T, nodes int) {
 	}
 	s.awaitReadyPods(t, nodes*podsPerNode)
 	s.Settle(t)
+}
+
+// keepChanging replaces one pod each second, so that the pages cannot reuse what they have computed.
+func (s *site) keepChanging(t *testing.T) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	client, next := s.Client(t), 0
+	pods, err := client.CoreV1().Pods("").List(ctx, metav1.ListOptions{Limit: 1000})
+	must(t, err)
+	var running sync.WaitGroup
+	running.Go(func() {
+		wait.UntilWithContext(ctx, func(ctx context.Context) {
+			pod := pods.Items[next%len(pods.Items)]
+			next += podsPerNode + 1 // This reaches another Deployment each time.
+			api := client.CoreV1().Pods(pod.Namespace)
+			replicas, err := api.List(ctx, metav1.ListOptions{LabelSelector: "app=" + pod.Labels["app"], ResourceVersion: "0"})
+			if err == nil && len(replicas.Items) > 0 {
+				err = api.Delete(ctx, replicas.Items[0].Name, metav1.DeleteOptions{})
+			}
+			if err != nil && !apierrors.IsNotFound(err) && ctx.Err() == nil {
+				t.Error(err)
+			}
+		}, time.Second)
+	})
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
 }
 
 func (s *site) awaitReadyPods(t *testing.T, want int) {
