@@ -200,7 +200,10 @@ func serveNames(t *testing.T, addr string, h dns.HandlerFunc) {
 		}
 		t.Cleanup(func() {
 			_ = s.Shutdown()
-			<-ended // Shutdown can return while the server's own goroutine is still closing the socket.
+			// Shutdown can return while the server's own goroutine is still closing the socket.
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
 		})
 	}
 }
