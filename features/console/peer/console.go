@@ -2,8 +2,6 @@ package peer
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -65,10 +63,7 @@ func (s *server) answer(ctx context.Context, q consoleapi.Query) (consoleapi.Ans
 		// of others, by writing them into an Event.
 		scrub(&page, func(_ textKind, text string) string { return text })
 	}
-	if page.Version, err = versionOf(page); err != nil {
-		return consoleapi.Answer{}, err
-	}
-	if page.Version == q.Known {
+	if page.Version = versionOf(page); page.Version == q.Known {
 		page = consoleapi.Page{Version: page.Version, Time: page.Time, Unchanged: true}
 	}
 	return consoleapi.Answer{Page: page, Ready: isCurrent(status.value), Servers: s.apiURLs()}, nil
@@ -84,13 +79,4 @@ func (s *server) rightsOf(ctx context.Context, caller user.Info) (rights, error)
 	}
 	member := s.members.get(ctx, identity)
 	return member.value, member.err
-}
-
-func versionOf(page consoleapi.Page) (string, error) {
-	page.Time = time.Time{}
-	hash := sha256.New()
-	if err := json.NewEncoder(hash).Encode(page); err != nil {
-		return "", fmt.Errorf("encode the page: %w", err)
-	}
-	return hex.EncodeToString(hash.Sum(nil)[:12]), nil
 }

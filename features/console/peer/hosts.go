@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -41,15 +40,13 @@ func (b *builder) addHosts(ctx context.Context) {
 		}
 		hosts.Peers = append(hosts.Peers, row)
 	}
-	nodes, err := b.nodes()
-	b.known("the nodes", err)
+	nodes := b.nodeSummaries.get(ctx, none{})
+	b.known("the nodes", nodes.err)
 	facts := b.nodeFacts(ctx)
-	for _, node := range nodes {
-		hosts.Nodes = append(hosts.Nodes, withProblems(b.nodeRow(node, facts), problems[node.Name]))
+	hosts.Nodes = slices.Grow(hosts.Nodes, len(nodes.value.sorted))
+	for _, node := range nodes.value.sorted {
+		hosts.Nodes = append(hosts.Nodes, withProblems(b.nodeRow(node, facts), problems[node.row.Name]))
 	}
-	slices.SortFunc(hosts.Nodes, func(x, y consoleapi.Host) int {
-		return cmp.Or(cmp.Compare(x.Rack, y.Rack), cmp.Compare(x.Name, y.Name))
-	})
 	hosts.Nodes, hosts.More = keepWorst(hosts.Nodes, maxNodes, func(h consoleapi.Host) consoleapi.Level { return h.Level })
 	if b.Risks != nil && isCurrent(b.state) {
 		// As in the status, a missing prediction is no gap: it is only advice, and takes a while in a large site.
@@ -76,7 +73,7 @@ func (b *builder) addHost(ctx context.Context) {
 	nodes, err := b.nodes()
 	b.known("the nodes", err)
 	if i := slices.IndexFunc(nodes, func(n *corev1.Node) bool { return n.Name == name }); i >= 0 {
-		host.Node = new(withProblems(b.nodeRow(nodes[i], b.nodeFacts(ctx)), problems))
+		host.Node = new(withProblems(b.nodeRow(summarizeNode(nodes[i]), b.nodeFacts(ctx)), problems))
 		b.addNodeDetails(ctx, host, nodes[i])
 	}
 	if host.Peer == nil && host.Node == nil {
@@ -158,23 +155,18 @@ func (b *builder) latestUsage(ctx context.Context) usage.Snapshot {
 	return latest.value
 }
 
-func (b *builder) nodeRow(node *corev1.Node, facts nodeFacts) consoleapi.Host {
-	row := consoleapi.Host{Name: node.Name, Cordoned: node.Spec.Unschedulable, Rack: cmp.Or(node.Labels[rackLabel], node.Labels[corev1.LabelTopologyZone])}
-	if row.State, row.Level = nodeState(node); row.Level == consoleapi.LevelOK && (!isCurrent(b.state) || facts.unconfirmed[node.Name]) {
+func (b *builder) nodeRow(node *nodeSummary, facts nodeFacts) consoleapi.Host {
+	row := node.row
+	if row.Level == consoleapi.LevelOK && (!isCurrent(b.state) || facts.unconfirmed[row.Name]) {
 		row.State, row.Level = "Last seen Ready", consoleapi.LevelInfo
 	}
-	for _, address := range node.Status.Addresses {
-		if address.Type == corev1.NodeInternalIP && row.Address == "" {
-			row.Address = address.Address
-		}
-	}
-	capacity, running := node.Status.Capacity, row.State == stateReady || row.State == stateNotReady
-	if load, ok := facts.loads[node.Name]; ok && running && b.page.Time.Sub(load.Time) < maxLoadAge {
-		row.CPU = &consoleapi.Usage{Used: load.MilliCPU, Total: capacity.Cpu().MilliValue()}
-		row.Memory = &consoleapi.Usage{Used: load.MemoryBytes, Total: capacity.Memory().Value()}
+	running := row.State == stateReady || row.State == stateNotReady
+	if load, ok := facts.loads[row.Name]; ok && running && b.page.Time.Sub(load.Time) < maxLoadAge {
+		row.CPU = &consoleapi.Usage{Used: load.MilliCPU, Total: node.milliCPU}
+		row.Memory = &consoleapi.Usage{Used: load.MemoryBytes, Total: node.memoryBytes}
 	}
 	if facts.podCounts != nil {
-		row.Pods = &consoleapi.Usage{Used: int64(facts.podCounts[node.Name]), Total: capacity.Pods().Value()}
+		row.Pods = &consoleapi.Usage{Used: int64(facts.podCounts[row.Name]), Total: node.maxPods}
 	}
 	return row
 }

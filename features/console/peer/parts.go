@@ -59,21 +59,22 @@ type none = struct{}
 // parts holds what was last read from the sources.
 type parts struct {
 	Sources
-	status      memo[none, peer.Status]
-	operations  memo[none, []operation.Status]
-	podSummary  memo[none, podSummary]
-	controllers memo[none, controllers]
-	claims      memo[none, stored[claim]]
-	events      memo[string, stored[event]] // by namespace
-	backups     memo[none, *sitebackup.Status]
-	usage       memo[none, usage.Snapshot]
-	load        memo[string, []usage.Load] // by node
-	trash       memo[none, trashapi.Listing]
-	ceph        memo[none, cephapi.Status]
-	prediction  memo[string, report.Report] // by host
-	risks       memo[none, report.Warnings]
-	why         memo[whyKey, peer.Why]
-	history     memo[none, history]
+	status        memo[none, peer.Status]
+	operations    memo[none, []operation.Status]
+	nodeSummaries memo[none, nodeSummaries]
+	podSummary    memo[none, podSummary]
+	controllers   memo[none, controllers]
+	claims        memo[none, stored[claim]]
+	events        memo[string, stored[event]] // by namespace
+	backups       memo[none, *sitebackup.Status]
+	usage         memo[none, usage.Snapshot]
+	load          memo[string, []usage.Load] // by node
+	trash         memo[none, trashapi.Listing]
+	ceph          memo[none, cephapi.Status]
+	prediction    memo[string, report.Report] // by host
+	risks         memo[none, report.Warnings]
+	why           memo[whyKey, peer.Why]
+	history       memo[none, history]
 }
 
 type whyKey struct {
@@ -103,6 +104,7 @@ func newParts(s Sources, adjust func(schedule) schedule) *parts {
 		defer cancel()
 		return s.operations(ctx)
 	})
+	p.nodeSummaries.schedule, p.nodeSummaries.compute = adjust(live), s.readNodeSummaries
 	single(&p.podSummary, adjust(live), s.summarizePods)
 	p.controllers.schedule, p.controllers.compute = adjust(live), func(ctx context.Context, _ none, previous controllers) (controllers, error) {
 		return readControllers(ctx, s.objects, previous)
