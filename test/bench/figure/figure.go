@@ -4,6 +4,7 @@
 package figure
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -91,6 +92,27 @@ func Load() Figure {
 	return Alone(fmt.Sprintf("machine while measuring: tasks a processor (%d processors, last minute)", n), "", load/float64(n))
 }
 
+// WorstFirst returns the figures in ascending order of their ratios, followed by those without a ratio. If any figure has a
+// ratio, a last figure gives the geometric mean of all ratios.
+func WorstFirst(figures []Figure) []Figure {
+	var compared, others []Figure
+	var logSum float64
+	for _, f := range figures {
+		if f.Ratio == nil {
+			others = append(others, f)
+			continue
+		}
+		compared = append(compared, f)
+		logSum += math.Log(*f.Ratio)
+	}
+	if len(compared) == 0 {
+		return others
+	}
+	slices.SortStableFunc(compared, func(a, b Figure) int { return cmp.Compare(*a.Ratio, *b.Ratio) })
+	mean := Alone(fmt.Sprintf("Geometric mean of the %d ratios", len(compared)), "", math.Exp(logSum/float64(len(compared))))
+	return append(append(compared, others...), mean)
+}
+
 // Table writes figures as a table with aligned columns.
 func Table(w io.Writer, title string, figures []Figure) error {
 	rows := [][]string{{title, "ours", "unit", "peer", "ratio"}}
@@ -148,7 +170,30 @@ func Publish(dir, name string, figures []Figure) error {
 	if figures == nil {
 		figures = []Figure{}
 	}
-	out, err := json.MarshalIndent(figures, "", "  ")
+	return writeJSON(dir, name, figures)
+}
+
+// Report is the form of the files in docs/benchmarks, which test/bench/figure/chart reads.
+type Report struct {
+	Title   string   `json:"title"`
+	Other   string   `json:"other"`  // the program that Tripod is compared with
+	Source  string   `json:"source"` // a sentence on where the figures come from
+	Figures []Figure `json:"figures"`
+}
+
+// Publish prints the report's table on standard output and, where dir is not empty, replaces dir/NAME.json.
+func (r Report) Publish(dir, name string) error {
+	if err := Publish("", r.Title, r.Figures); err != nil {
+		return err
+	}
+	if dir == "" {
+		return nil
+	}
+	return writeJSON(dir, name, r)
+}
+
+func writeJSON[T []Figure | Report](dir, name string, content T) error {
+	out, err := json.MarshalIndent(content, "", "  ")
 	if err != nil {
 		return fmt.Errorf("figures of %s: %w", name, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,5 +83,16 @@ func TestQuantile(t *testing.T) {
 	}
 	if all[0] != 100 {
 		t.Error("the measurements were reordered")
+	}
+}
+
+func TestWorstFirst_SortsByRatioAndAddsTheGeometricMean(t *testing.T) {
+	alone, good, bad := Alone("alone", "s", 1), Less("good", "ms", 1, 8), More("bad", "/s", 1, 2)
+	got := WorstFirst([]Figure{alone, good, bad})
+	if want := []Figure{bad, good, alone, Alone("Geometric mean of the 2 ratios", "", 2)}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if got := WorstFirst([]Figure{alone}); !slices.Equal(got, []Figure{alone}) {
+		t.Errorf("got %v without any ratio, want no mean", got)
 	}
 }

@@ -1,5 +1,5 @@
 // Package load drives ours and a peer with the same clients, in turn, so that what else the machine does meets both, and
-// puts what they gave side by side as figures. Processor time and memory of the servers are read from /proc.
+// puts what they gave side by side as figures. Processor time and memory of the servers come from the kernel.
 package load
 
 import (

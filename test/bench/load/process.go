@@ -1,32 +1,24 @@
 package load
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// clockTick is the unit of the times in /proc/PID/stat; it is the same on every Linux.
-const clockTick = 10 * time.Millisecond
-
-// CPU is the processor time, user and system, that a process has taken.
+// CPU is the processor time, user and system, that a process has taken. It comes from the scheduler's clock, which counts
+// nanoseconds. Only the time of a thread that is running can lag, by up to one tick.
 func CPU(pid int) (time.Duration, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
+	// This is the ID that clock_getcpuclockid(3) returns. The low three bits select the scheduler's clock of all threads.
+	clock := int32(^pid<<3 | 2)
+	var used unix.Timespec
+	if err := unix.ClockGettime(clock, &used); err != nil {
+		return 0, fmt.Errorf("read the CPU clock of process %d: %w", pid, err)
 	}
-	// The name, in parentheses, may hold anything; utime and stime are the 12th and 13th field after it.
-	f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(f) < 13 {
-		return 0, errors.New("short /proc/PID/stat")
-	}
-	u, err1 := strconv.ParseInt(f[11], 10, 64)
-	s, err2 := strconv.ParseInt(f[12], 10, 64)
-	return time.Duration(u+s) * clockTick, errors.Join(err1, err2)
+	return time.Duration(used.Nano()), nil
 }
 
 // Memory is one quantity of /proc/PID/status, such as VmRSS, in MiB.

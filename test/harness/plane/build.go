@@ -32,12 +32,15 @@ var (
 const builtEnv = "TRIPOD_PLANE_BUILT"
 
 // Main is what a package's TestMain calls; it does not return. The peer's programs are built where they are wanted: that
-// takes minutes the first time.
-func Main(m *testing.M, peer bool) {
+// takes minutes the first time. tools are the clients that the tests run with Plane.Command.
+func Main(m *testing.M, peer bool, tools ...Tool) {
 	if os.Getenv(builtEnv) == "" {
 		wanted := []program{controld}
 		if peer && other.file == "" {
 			wanted = append(wanted, etcd, apiserver, manager, scheduler)
+		}
+		for _, tool := range tools {
+			wanted = append(wanted, program(tool))
 		}
 		for _, p := range wanted {
 			if err := p.build(); err != nil {

@@ -48,6 +48,9 @@ func createHosts(t testing.TB, name string, n int) []*host {
 	}
 	if n == 1 {
 		all[0].addr = "192.0.2.1"
+		if name == matchedControld || name == matchedUpstream { // These run at the same time as Tripod.
+			all[0].addr = "192.0.2.2"
+		}
 		lo, err := netlink.LinkByName("lo")
 		must(t, err)
 		must(t, netlink.AddrReplace(lo, address(t, all[0].addr+"/32")))

@@ -2,6 +2,7 @@ package plane
 
 import (
 	"context"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -13,14 +14,40 @@ import (
 
 var kubectl = program{name: "kubectl", pkg: "github.com/tripod-cluster/tripod/cmd/kubectl"}
 
+// Tool is a command-line client, at the version in go.mod. Main builds it.
+type Tool program
+
+// Name returns the name of the tool's program.
+func (t Tool) Name() string { return t.name }
+
+// The clients that Plane.Command runs.
+var (
+	Kubectl = Tool(kubectl)
+	Helm    = Tool{name: "helm", pkg: "helm.sh/helm/v4/cmd/helm"}
+	Etcdctl = Tool{name: "etcdctl", pkg: "go.etcd.io/etcd/etcdctl/v3"}
+	Etcdutl = Tool{name: "etcdutl", pkg: "go.etcd.io/etcd/etcdutl/v3"}
+)
+
+// Command returns a command of a tool, with an administrator's credentials for the first host. It inherits only PATH, so
+// the user's own settings and caches have no effect.
+func (p *Plane) Command(ctx context.Context, tool Tool, args ...string) *exec.Cmd {
+	h := p.hosts[0]
+	command := exec.CommandContext(ctx, program(tool).path(), args...)
+	command.Env = []string{
+		"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Join(h.dir, "home"), "KUBECONFIG=" + h.kubeconfig,
+		"ETCDCTL_ENDPOINTS=https://" + h.addr + ":2379", "ETCDCTL_CACERT=" + h.pki.EtcdCACert(),
+		"ETCDCTL_CERT=" + h.pki.EtcdClient().Cert, "ETCDCTL_KEY=" + h.pki.EtcdClient().Key,
+	}
+	return command
+}
+
 var buildKubectl = sync.OnceValue(kubectl.build)
 
 // Kubectl runs kubectl as an administrator, and fails the test if the command fails.
 func (p *Plane) Kubectl(t testing.TB, args ...string) {
 	t.Helper()
 	must(t, buildKubectl())
-	flags := []string{"--kubeconfig", p.Kubeconfig(), "--cache-dir", filepath.Join(p.hosts[0].dir, "kubectl-cache")}
-	if out, err := exec.CommandContext(t.Context(), kubectl.path(), append(flags, args...)...).CombinedOutput(); err != nil {
+	if out, err := p.Command(t.Context(), Kubectl, args...).CombinedOutput(); err != nil {
 		t.Fatalf("kubectl %v: %v\n%s", args, err, out[max(0, len(out)-2000):])
 	}
 }

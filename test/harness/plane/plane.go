@@ -203,8 +203,18 @@ func (p *Plane) but(without []string) (some []*Process) {
 // Settle waits, for a while, until the processes have become quiet: what they still do belongs to what was before.
 func (p *Plane) Settle(t testing.TB) {
 	t.Helper()
-	const window = time.Second
-	for range 30 {
+	p.settle(t, time.Second)
+}
+
+// Drain is Settle for short measurements: it takes a pause of 20 ms as the end of the processes' work.
+func (p *Plane) Drain(t testing.TB) {
+	t.Helper()
+	p.settle(t, 20*time.Millisecond)
+}
+
+func (p *Plane) settle(t testing.TB, window time.Duration) {
+	t.Helper()
+	for range 30 * time.Second / window {
 		before := p.CPU(t)
 		time.Sleep(window)
 		if p.CPU(t)-before < window/10*time.Duration(1+len(p.hosts)) {
@@ -216,6 +226,9 @@ func (p *Plane) Settle(t testing.TB) {
 
 // profiles is where profiles go, one a process and kind; empty for none. What they cost is in the figures.
 var profiles = os.Getenv("TRIPOD_BENCH_PROFILES")
+
+// Profiling reports whether Plane.Profile takes profiles.
+func Profiling() bool { return profiles != "" }
 
 // Profile takes processor profiles of the processes, and of others, while a part called name is measured, for so long, and
 // then profiles of their memory; wait for them with the func it returns. It does nothing unless TRIPOD_BENCH_PROFILES names

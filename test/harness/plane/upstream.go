@@ -45,7 +45,7 @@ func UpstreamOnSwitch(t testing.TB, f fleet.Fleet, address string) *Plane {
 	return p.runUpstream(t, nil)
 }
 
-func (p *Plane) runUpstream(t testing.TB, managerFlags []string) *Plane {
+func (p *Plane) runUpstream(t testing.TB, managerFlags []string, apiServerFlags ...string) *Plane {
 	t.Helper()
 	var members []string
 	for _, h := range p.hosts {
@@ -55,14 +55,14 @@ func (p *Plane) runUpstream(t testing.TB, managerFlags []string) *Plane {
 		p.startEtcd(t, h, strings.Join(members, ","))
 	}
 	for _, h := range p.hosts {
-		p.startAPIServer(t, h)
+		p.startAPIServer(t, h, apiServerFlags)
 	}
 	for _, h := range p.hosts {
 		p.serves(t, h)
 	}
 	for _, h := range p.hosts {
 		p.startControllerManager(t, h, managerFlags)
-		p.processes = append(p.processes, p.kubeScheduler(t, h, "default-scheduler", true))
+		p.processes = append(p.processes, p.kubeScheduler(t, h, "default-scheduler", p.Name != matchedUpstream))
 	}
 	p.works(t)
 	return p
@@ -80,24 +80,24 @@ func (p *Plane) startEtcd(t testing.TB, h *host, members string) {
 }
 
 // startAPIServer starts a kube-apiserver that uses its host's local etcd, as with kubeadm.
-func (p *Plane) startAPIServer(t testing.TB, h *host) {
+func (p *Plane) startAPIServer(t testing.TB, h *host, flags []string) {
 	t.Helper()
-	h.apiServerProcess = p.run(t, h, apiserver,
-		"--advertise-address="+h.addr, "--bind-address="+h.addr, "--secure-port="+apiPort,
-		"--tls-cert-file="+h.pki.APIServer().Cert, "--tls-private-key-file="+h.pki.APIServer().Key,
-		"--client-ca-file="+h.pki.CACert(), "--authorization-mode=Node,RBAC", "--enable-bootstrap-token-auth", "--allow-privileged",
+	h.apiServerProcess = p.run(t, h, apiserver, append([]string{
+		"--advertise-address=" + h.addr, "--bind-address=" + h.addr, "--secure-port=" + apiPort,
+		"--tls-cert-file=" + h.pki.APIServer().Cert, "--tls-private-key-file=" + h.pki.APIServer().Key,
+		"--client-ca-file=" + h.pki.CACert(), "--authorization-mode=Node,RBAC", "--enable-bootstrap-token-auth", "--allow-privileged",
 		"--enable-admission-plugins=NodeRestriction",
-		"--etcd-servers=https://"+h.addr+":2379", "--etcd-cafile="+h.pki.EtcdCACert(), "--etcd-certfile="+h.pki.EtcdClient().Cert, "--etcd-keyfile="+h.pki.EtcdClient().Key,
-		"--kubelet-client-certificate="+h.pki.KubeletClient().Cert, "--kubelet-client-key="+h.pki.KubeletClient().Key,
-		"--proxy-client-cert-file="+h.pki.FrontProxyClient().Cert, "--proxy-client-key-file="+h.pki.FrontProxyClient().Key,
-		"--requestheader-client-ca-file="+h.pki.FrontProxyCACert(), "--requestheader-allowed-names=front-proxy-client",
+		"--etcd-servers=https://" + h.addr + ":2379", "--etcd-cafile=" + h.pki.EtcdCACert(), "--etcd-certfile=" + h.pki.EtcdClient().Cert, "--etcd-keyfile=" + h.pki.EtcdClient().Key,
+		"--kubelet-client-certificate=" + h.pki.KubeletClient().Cert, "--kubelet-client-key=" + h.pki.KubeletClient().Key,
+		"--proxy-client-cert-file=" + h.pki.FrontProxyClient().Cert, "--proxy-client-key-file=" + h.pki.FrontProxyClient().Key,
+		"--requestheader-client-ca-file=" + h.pki.FrontProxyCACert(), "--requestheader-allowed-names=front-proxy-client",
 		"--requestheader-username-headers=X-Remote-User", "--requestheader-group-headers=X-Remote-Group", "--requestheader-extra-headers-prefix=X-Remote-Extra-",
 		"--service-account-issuer=https://kubernetes.default.svc.cluster.local",
-		"--service-account-key-file="+h.pki.SAPub(), "--service-account-signing-key-file="+h.pki.SAKey(),
-		"--service-cluster-ip-range="+cluster.ServiceCIDR, "--service-node-port-range="+cluster.NodePortRange,
-		"--audit-policy-file="+h.writeAuditPolicy(t), "--audit-log-path="+h.auditLog(), "--audit-log-mode=batch",
+		"--service-account-key-file=" + h.pki.SAPub(), "--service-account-signing-key-file=" + h.pki.SAKey(),
+		"--service-cluster-ip-range=" + cluster.ServiceCIDR, "--service-node-port-range=" + cluster.NodePortRange,
+		"--audit-policy-file=" + h.writeAuditPolicy(t), "--audit-log-path=" + h.auditLog(), "--audit-log-mode=batch",
 		"--audit-log-maxsize=100", "--audit-log-maxbackup=10",
-	)
+	}, flags...)...)
 }
 
 // writeAuditPolicy writes Tripod's default policy, adapted so that it omits the same routine requests of upstream's
