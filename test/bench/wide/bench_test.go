@@ -1,0 +1,90 @@
+//go:build system
+
+package wide
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/testseed"
+	"github.com/tripod-cluster/tripod/test/bench/figure"
+	"github.com/tripod-cluster/tripod/test/harness/plane"
+)
+
+var (
+	outputDir = os.Getenv("TRIPOD_BENCH")
+	smoke     = outputDir == ""
+	// compared is false if Tripod runs alone. A profiled controld does not encrypt Secrets, so its ratios would mislead.
+	compared = !smoke && !plane.Profiling() && os.Getenv("TRIPOD_BENCH_PEER") != "none"
+)
+
+func TestMain(m *testing.M) {
+	tools := []plane.Tool{plane.Kubectl, plane.Helm}
+	if compared {
+		tools = append(tools, plane.Etcdctl, plane.Etcdutl)
+	}
+	plane.Main(m, compared, tools...)
+}
+
+func TestBench(t *testing.T) {
+	var api, commands results
+	// This part has control planes of its own, because its memory figures must not depend on the other cases.
+	t.Run("100 CRDs", func(t *testing.T) { measureCRDs(t, startSides(t), &api) })
+
+	sides := startSides(t)
+	for _, s := range sides {
+		s.installFixtures(t)
+	}
+	for _, c := range apiCases() {
+		t.Run(c.name(), func(t *testing.T) { api.measure(t, sides, c) })
+	}
+	for _, c := range commandCases() {
+		t.Run(c.name(), func(t *testing.T) { commands.measure(t, sides, c) })
+	}
+	if smoke {
+		return
+	}
+	publish(t, "wide-wall", "Wide benchmark: wall time of an operation", "upstream's control plane", api.wall)
+	publish(t, "wide-commands", "Wall time of controld commands", "the baseline command", commands.main)
+	publish(t, "wide", "Wide benchmark", "upstream's control plane", api.main)
+}
+
+func apiCases() []benchCase {
+	return slices.Concat(writeCases(), readCases(), watchCases(), webhookCases(), accessCases(), discoveryCases(),
+		kubectlCases(), []benchCase{helmCase(), namespaceCase()})
+}
+
+// sized returns full in a measured run, and a small number in the smoke test.
+func sized(full int) int {
+	if smoke {
+		return min(full, 6)
+	}
+	return full
+}
+
+// publish prints a table. It also writes the file, unless the run has failed or was profiled.
+func publish(t *testing.T, file, title, other string, figures []figure.Figure) {
+	if len(figures) == 0 {
+		return
+	}
+	if os.Getenv("TRIPOD_BENCH_PEER") != "" {
+		other = "another build"
+	}
+	dir := outputDir
+	if t.Failed() || plane.Profiling() {
+		dir = ""
+	}
+	must(t, figure.Report{
+		Title: title, Other: other, Figures: figure.WorstFirst(append(figures, figure.Load())),
+		Source: fmt.Sprintf("Written by one run of `make bench NAME=wide SEED=%d`.", testseed.Get(t)),
+	}.Publish(dir, file))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
