@@ -33,7 +33,7 @@ var (
 
 func commandCases() (all []benchCase) {
 	for _, c := range []struct{ ours, baseline commandLine }{
-		{commandLine{args: "version", want: "v"}, commandLine{tool: plane.Kubectl, args: "version --client", want: "Client Version"}},
+		{commandLine{args: "version -o json", want: `"version"`}, commandLine{tool: plane.Kubectl, args: "version --client", want: "Client Version"}},
 		{commandLine{args: "status", want: "ours-1", warns: true}, commandLine{tool: plane.Kubectl, args: "get nodes", want: plane.NodeName(0)}},
 		{commandLine{args: "member list", want: "ours-1"}, commandLine{tool: plane.Etcdctl, args: "member list", want: "started"}},
 		{saveSnapshot, saveEtcdSnapshot},
