@@ -37,11 +37,12 @@ func TestBench(t *testing.T) {
 	for _, s := range sides {
 		s.installFixtures(t)
 	}
-	for _, c := range apiCases() {
-		t.Run(c.name(), func(t *testing.T) { api.measure(t, sides, c) })
-	}
+	// The commands come first, while both stores have the same history. Later, the faster side's snapshots would be larger.
 	for _, c := range commandCases() {
 		t.Run(c.name(), func(t *testing.T) { commands.measure(t, sides, c) })
+	}
+	for _, c := range apiCases() {
+		t.Run(c.name(), func(t *testing.T) { api.measure(t, sides, c) })
 	}
 	if smoke {
 		return

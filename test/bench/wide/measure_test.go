@@ -19,7 +19,7 @@ const (
 	defaultRounds  = 4
 	defaultClients = 4
 	// turnTime is how long the clients run the first step of a case against one side, in each round.
-	turnTime = 180 * time.Millisecond
+	turnTime = 160 * time.Millisecond
 	// profileTime is the same for most cases, so that they have about the same weight in a merged profile.
 	profileTime = 2 * time.Second
 )
