@@ -2,13 +2,18 @@ package openapidocs
 
 import (
 	"bytes"
-	"compress/flate"
+	"compress/gzip"
 	"errors"
 	"io"
 	"maps"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
+	"weak"
+
+	"k8s.io/apiserver/pkg/endpoints/handlers/responsewriters"
+	"k8s.io/apiserver/pkg/features"
 )
 
 // document is an immutable, compressed response body.
@@ -16,13 +21,17 @@ type document struct {
 	mediaType  string
 	etag       string // with its quotes
 	built      time.Time
-	size       int // before compression
-	compressed []byte
+	size       int    // before compression
+	compressed []byte // with gzip
+
+	mu sync.Mutex
+	// content is shared by the clients without gzip, and is garbage collected when none reads it.
+	content weak.Pointer[bytes.Reader]
 }
 
 func newDocument(mediaType, etag string, content []byte) (*document, error) {
 	var compressed bytes.Buffer
-	w, err := flate.NewWriter(&compressed, flate.BestSpeed)
+	w, err := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
 	if err != nil {
 		return nil, err
 	}
@@ -33,28 +42,40 @@ func newDocument(mediaType, etag string, content []byte) (*document, error) {
 	return &document{mediaType: mediaType, etag: etag, built: time.Now(), size: len(content), compressed: bytes.Clone(compressed.Bytes())}, nil
 }
 
-// open returns the content. It is decompressed while it is read, so a slow client holds no copy of it.
+// open returns the content. It is decompressed only if it is read.
 func (d *document) open() io.ReadSeeker {
-	return io.NewSectionReader(&decompressor{compressed: d.compressed}, 0, int64(d.size))
+	return io.NewSectionReader(lazyReader(sync.OnceValues(d.decompress)), 0, int64(d.size))
 }
 
-// decompressor is an io.ReaderAt for one goroutine. It starts over to read backwards.
-type decompressor struct {
-	compressed []byte
-	stream     io.Reader
-	offset     int64
-}
-
-func (d *decompressor) ReadAt(p []byte, offset int64) (int, error) {
-	if d.stream == nil || offset < d.offset {
-		d.stream, d.offset = flate.NewReader(bytes.NewReader(d.compressed)), 0
+// decompress returns a shared reader, of which only ReadAt may be called.
+func (d *document) decompress() (*bytes.Reader, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if shared := d.content.Value(); shared != nil {
+		return shared, nil
 	}
-	if _, err := io.CopyN(io.Discard, d.stream, offset-d.offset); err != nil {
+	stream, err := gzip.NewReader(bytes.NewReader(d.compressed))
+	if err != nil {
+		return nil, err
+	}
+	content := make([]byte, d.size)
+	if _, err := io.ReadFull(stream, content); err != nil {
+		return nil, err
+	}
+	shared := bytes.NewReader(content)
+	d.content = weak.Make(shared)
+	return shared, nil
+}
+
+// lazyReader is an io.ReaderAt that gets its content when it is read.
+type lazyReader func() (*bytes.Reader, error)
+
+func (load lazyReader) ReadAt(p []byte, offset int64) (int, error) {
+	content, err := load()
+	if err != nil {
 		return 0, err
 	}
-	n, err := io.ReadFull(d.stream, p)
-	d.offset = offset + int64(n)
-	return n, err
+	return content.ReadAt(p, offset)
 }
 
 // serve answers with the document that load returns. It sends header only if load succeeds.
@@ -64,12 +85,19 @@ func serve(w http.ResponseWriter, r *http.Request, load func() (*document, error
 		http.Error(w, "cannot build the OpenAPI document: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
-	if strings.Contains(r.Header.Get("Range"), ",") { // Each range could cost a decompression, so send everything once.
+	if strings.Contains(r.Header.Get("Range"), ",") { // No client needs several ranges, so send everything once.
 		r = r.Clone(r.Context())
 		r.Header.Del("Range")
 	}
 	maps.Copy(w.Header(), header)
 	w.Header().Set("Content-Type", d.mediaType)
 	w.Header().Set("Etag", d.etag)
-	http.ServeContent(w, r, "", d.built, d.open())
+	w.Header().Add("Vary", "Accept-Encoding")
+	// Both encodings have one ETag, so a range must always refer to the uncompressed content.
+	if r.Header.Get("Range") != "" || responsewriters.ContentEncodingSupported(r, features.APIResponseCompression) != "gzip" {
+		http.ServeContent(w, r, "", d.built, d.open())
+		return
+	}
+	w.Header().Set("Content-Encoding", "gzip")
+	http.ServeContent(w, r, "", d.built, bytes.NewReader(d.compressed))
 }

@@ -2,10 +2,14 @@ package openapidocs
 
 import (
 	"bytes"
+	"compress/gzip"
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,6 +92,45 @@ func TestV3_AnswersLikeUpstream(t *testing.T) {
 					}
 				}
 			}
+		}
+	}
+}
+
+func TestV3_SendsGzipOnlyForWholeDocuments(t *testing.T) {
+	f := newFixture(t)
+	const url = v3Path + "/apis/apps/v1"
+	etag := get(f.upstream, url, nil).Header().Get("Etag")
+	for _, c := range []struct {
+		header   http.Header
+		wantGzip bool
+	}{
+		{header: http.Header{"Accept-Encoding": {"gzip"}}, wantGzip: true},
+		{header: http.Header{"Accept-Encoding": {"br, gzip"}, "Accept": {protobufType}}, wantGzip: true},
+		{header: http.Header{"Accept-Encoding": {"gzip;q=0"}}},
+		{header: http.Header{"Accept-Encoding": {"identity"}}},
+		{header: http.Header{"Accept-Encoding": {"gzip"}, "Range": {"bytes=40000-"}, "If-Range": {etag}}},
+		{header: http.Header{"Accept-Encoding": {"gzip"}, "If-None-Match": {etag}}},
+	} {
+		runtime.GC() // This frees the uncompressed content.
+		got, want := get(f.ours, url, c.header), get(f.upstream, url, c.header)
+		body := got.Body.Bytes()
+		if isGzip := got.Header().Get("Content-Encoding") == "gzip"; isGzip != c.wantGzip {
+			t.Fatalf("%v: got gzip = %t, want %t", c.header, isGzip, c.wantGzip)
+		}
+		if c.wantGzip {
+			stream, err := gzip.NewReader(got.Body)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if body, err = io.ReadAll(stream); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got.Code != want.Code || !bytes.Equal(body, want.Body.Bytes()) {
+			t.Errorf("%v: got status %d with %d bytes, want %d with %d", c.header, got.Code, len(body), want.Code, want.Body.Len())
+		}
+		if vary := got.Header().Values("Vary"); got.Header().Get("Etag") != etag || !slices.Equal(vary, []string{"Accept", "Accept-Encoding"}) {
+			t.Errorf("%v: got the header %v, want upstream's ETag, and Vary with Accept and Accept-Encoding", c.header, got.Header())
 		}
 	}
 }
