@@ -49,6 +49,16 @@ func TestList_TablesAndMetadataMatchUpstream(t *testing.T) {
 		{"apps/v1", "Deployment", "deployments", "deployments/tables"}, {"apps/v1", "ReplicaSet", "replicasets", "replicasets/tables"},
 		{"batch/v1", "Job", "jobs", "jobs/tables"}, {"coordination.k8s.io/v1", "Lease", "leases", "leases/tables"},
 		{"discovery.k8s.io/v1", "EndpointSlice", "endpointslices", "endpointslices/tables"},
+		{"v1", "Namespace", "namespaces", "namespaces"}, {"v1", "ServiceAccount", "serviceaccounts", "serviceaccounts/tables"},
+		{"v1", "ResourceQuota", "resourcequotas", "resourcequotas/tables"}, {"batch/v1", "CronJob", "cronjobs", "cronjobs/tables"},
+		{"apps/v1", "StatefulSet", "statefulsets", "statefulsets/tables"}, {"apps/v1", "DaemonSet", "daemonsets", "daemonsets/tables"},
+		{"apps/v1", "ControllerRevision", "controllerrevisions", "controllerrevisions/tables"},
+		{"networking.k8s.io/v1", "Ingress", "ingresses", "ingress/tables"}, {"networking.k8s.io/v1", "NetworkPolicy", "networkpolicies", "networkpolicies/tables"},
+		{"autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers", "horizontalpodautoscalers/tables"},
+		{"policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", "poddisruptionbudgets/tables"},
+		{"rbac.authorization.k8s.io/v1", "Role", "roles", "roles/tables"}, {"rbac.authorization.k8s.io/v1", "RoleBinding", "rolebindings", "rolebindings/tables"},
+		{"rbac.authorization.k8s.io/v1", "ClusterRole", "clusterroles", "clusterroles"},
+		{"rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "clusterrolebindings", "clusterrolebindings"},
 	} {
 		t.Run(r.resource, func(t *testing.T) {
 			for _, name := range []string{"row-1", "row-2"} {
@@ -59,7 +69,7 @@ func TestList_TablesAndMetadataMatchUpstream(t *testing.T) {
 			if r.apiVersion == "v1" {
 				root = "/api"
 			}
-			for _, q := range [][2]string{{"Table", "Metadata"}, {"Table", "Object"}, {"PartialObjectMetadataList", ""}} {
+			for _, q := range [][2]string{{"Table", "Metadata"}, {"Table", "Object"}, {"Table", "None"}, {"PartialObjectMetadataList", ""}} {
 				request := func() *rest.Request {
 					return api.Get().AbsPath(root, r.apiVersion, r.resource).SetHeader("Accept", "application/json;as="+q[0]+";v=v1;g=meta.k8s.io,application/json").
 						Param("includeObject", q[1]).Param("labelSelector", "row").Param("resourceVersion", at).Param("resourceVersionMatch", "Exact")

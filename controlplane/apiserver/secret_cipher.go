@@ -18,7 +18,7 @@ type SecretCipher interface {
 	Encrypt(storeKey string, plain []byte) ([]byte, error)
 	// Recognizes reports whether a stored value has the format of this cipher.
 	Recognizes(stored []byte) bool
-	// Decrypt reverses Encrypt.
+	// Decrypt reverses Encrypt. It must keep each key that it has used, because Secrets are not cached in decrypted form.
 	Decrypt(storeKey string, stored []byte) ([]byte, error)
 }
 
@@ -57,6 +57,9 @@ type secretTransformer struct {
 }
 
 func isEncrypted(stored []byte) bool { return bytes.HasPrefix(stored, []byte("k8s:enc:")) }
+
+// HasPermanentKey implements objects.PermanentKeys.
+func (t secretTransformer) HasPermanentKey(stored []byte) bool { return t.cipher.Recognizes(stored) }
 
 func (t secretTransformer) TransformToStorage(ctx context.Context, plain []byte, key value.Context) ([]byte, error) {
 	stored, err := t.configured.TransformToStorage(ctx, plain, key)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"unique"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apiserver/pkg/storage"
 )
@@ -15,7 +16,7 @@ import (
 type attributes struct {
 	labels            unique.Handle[packedMap] // interned, because replicas have the same labels
 	indexedFieldValue unique.Handle[string]
-	// decoded is nil if the attributes were read from a stored pod, whose other fields are read on demand.
+	// decoded is nil if the attributes were read from the stored bytes. The other fields are then read on demand.
 	decoded *decodedAttributes
 }
 
@@ -23,6 +24,7 @@ type attributes struct {
 type decodedAttributes struct {
 	fields         packedMap
 	needsDecorator bool
+	isList         bool // a custom resource with an array named items, which upstream takes for a list
 }
 
 // needsDecorator reports whether the registry would change v, whose attributes must have been computed.
@@ -31,12 +33,22 @@ func (v *version) needsDecorator() bool {
 	return d != nil && d.needsDecorator
 }
 
+// isList reports whether upstream takes v, whose attributes must have been computed, for a list.
+func (v *version) isList() bool {
+	d := v.attributes.Load().decoded
+	return d != nil && d.isList
+}
+
 // attributes returns the attributes of v. It computes them if they are not cached or the last decoding failed.
 func (r *Resource) attributes(v *version) (*attributes, error) {
 	if a := v.attributes.Load(); a != nil && !v.unreadable.Load() {
 		return a, nil
 	}
 	if r.readStoredPod(v, func(p storedPod) bool { return v.setPodAttributes(&p) }) {
+		return v.attributes.Load(), nil
+	}
+	if s := r.readStoredCustom(v); s != nil {
+		v.attributes.CompareAndSwap(nil, &attributes{labels: unique.Make(pack(s.Labels))})
 		return v.attributes.Load(), nil
 	}
 	return r.decodeAttributes(v)
@@ -65,7 +77,7 @@ func (r *Resource) decodeAttributes(v *version) (*attributes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("labels and fields of %s: %w", v.stored.Key(), err)
 	}
-	a := &attributes{labels: unique.Make(pack(labels)), decoded: &decodedAttributes{fields: pack(selectable)}}
+	a := &attributes{labels: unique.Make(pack(labels)), decoded: &decodedAttributes{fields: pack(selectable), isList: r.isCustom() && meta.IsListType(f.object)}}
 	a.decoded.needsDecorator = r.c.Decorated && (r.c.NeedsDecorator == nil || r.c.NeedsDecorator(f.object))
 	if r.indexerFunc != nil {
 		a.indexedFieldValue = unique.Make(r.indexerFunc(f.object))
@@ -99,11 +111,13 @@ func (r *Resource) matches(p *storage.SelectionPredicate, v *version) (bool, err
 }
 
 func (r *Resource) matchesFields(selector fields.Selector, v *version, a *attributes) (_ bool, err error) {
-	if a.decoded == nil {
+	if a.decoded == nil && !r.isCustom() {
 		stored := storedPodFields{r: r, v: v}
 		if ok := selector.Matches(&stored); !stored.needsDecoding {
 			return ok, nil
 		}
+	}
+	if a.decoded == nil {
 		if a, err = r.decodeAttributes(v); err != nil {
 			return false, err
 		}

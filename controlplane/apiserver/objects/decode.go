@@ -38,7 +38,7 @@ func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 // decodedRepresentation returns the representation with the decoded object, which is shared and must not be modified.
 func (r *Resource) decodedRepresentation(v *version) (*representation, error) {
 	return v.representation(decodedRepresentationName, func(f *representation) (err error) {
-		if f.object, err = r.decode(v); err == nil && costlyToDecode(v, f.object) {
+		if f.object, err = r.decode(v); err == nil && r.costlyToDecode(v) {
 			r.c.Budget.pin(v, f, decodedSize(v, f.object))
 			if r.isCustom() { // Each watch that lags or resumes would otherwise call the conversion webhook again.
 				r.c.Budget.cacheHistory(v, f, decodedSize(v, f.object))
@@ -51,16 +51,27 @@ func (r *Resource) decodedRepresentation(v *version) (*representation, error) {
 // costlyToDecode reports whether decoding depends on something that may be slow or unavailable later: an encryption
 // key, a KMS plugin or a conversion webhook. If the budget allows, such an object is cached for as long as it is
 // current, as in upstream's watch cache.
-func costlyToDecode(v *version, o runtime.Object) bool {
+func (r *Resource) costlyToDecode(v *version) bool {
 	if v.verifiedAPIVersion.Load() != nil { // This is plain protobuf, so the value need not be expanded.
 		return false
 	}
 	stored := v.stored.Value()
 	if bytes.HasPrefix(stored, []byte("k8s:enc:")) {
-		return true
+		keys, ok := r.c.Transformer.(PermanentKeys)
+		return !ok || !keys.HasPermanentKey(stored)
 	}
-	_, custom := o.(runtime.Unstructured)
-	return custom && !bytes.HasPrefix(stored, []byte(`{"apiVersion":"`+o.GetObjectKind().GroupVersionKind().GroupVersion().String()+`"`))
+	return r.isCustom() && !r.isStoredAsServed(stored)
+}
+
+// PermanentKeys is an optional interface of Config.Transformer.
+type PermanentKeys interface {
+	// HasPermanentKey reports whether the key of an encrypted value, once used, stays in memory until the process ends.
+	HasPermanentKey(stored []byte) bool
+}
+
+// isStoredAsServed reports whether the value of a custom resource is unencrypted JSON that needs no conversion.
+func (r *Resource) isStoredAsServed(stored []byte) bool {
+	return bytes.HasPrefix(stored, []byte(`{"apiVersion":"`+r.exampleObject.GetObjectKind().GroupVersionKind().GroupVersion().String()+`"`))
 }
 
 // cacheDecoded caches the decoded object, for requests that are likely to be repeated.
@@ -86,7 +97,7 @@ func (r *Resource) mutableCopy(v *version) (runtime.Object, error) {
 		return f.object.DeepCopyObject(), nil
 	}
 	o, err := r.decode(v)
-	if size := decodedSize(v, o); err == nil && costlyToDecode(v, o) && r.c.Budget.canPin(size) {
+	if size := decodedSize(v, o); err == nil && r.costlyToDecode(v) && r.c.Budget.canPin(size) {
 		r.c.Budget.pin(v, &representation{name: decodedRepresentationName, object: o.DeepCopyObject()}, size)
 	}
 	return o, err

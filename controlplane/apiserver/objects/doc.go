@@ -18,6 +18,12 @@
 // stored protobuf, and the check of the stored bytes is made once for all replicas of a spec. The store may compress
 // values, so a value is expanded for each use and never kept.
 //
+// A custom resource is not decoded for its labels or metadata, which no schema can change. It is also sent as it is
+// stored, once decoding has left another object of the same shape unchanged.
+//
+// The cells of a table are computed for each request if they can contain an age. The object
+// in a row is a cached list item.
+//
 // # Informers
 //
 // An InformerSource feeds an informer of this process directly, so that a write is decoded once and never encoded.
@@ -33,6 +39,6 @@
 // consistent read waits for a Raft read index before that, and so does a read at a revision that this peer has not
 // reached.
 //
-// Writes, consistent reads of single objects, and reads that cannot be served here go to upstream's etcd3 storage,
+// Writes, consistent reads of single built-in objects, and reads that cannot be served here go to upstream's etcd3 storage,
 // which returns the proper errors for them.
 package objects

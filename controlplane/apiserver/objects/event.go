@@ -34,6 +34,8 @@ const (
 	tableEncoderID    = "Kind=Table"
 	metadataEncoderID = `meta.k8s.io/v1, Kind=PartialObjectMetadata"`
 	protobufEncoderID = "protobuf"
+	// The encoder of a table or of metadata does not match, because its identifier escapes this once more.
+	plainJSONEncoderID = `"encoder":"{\"name\":\"json\",\"pretty\":\"false\",\"strict\":\"false\",\"yaml\":\"false\"}"`
 )
 
 func (e *eventObject) CacheEncode(id runtime.Identifier, encode func(runtime.Object, io.Writer) error, w io.Writer) error {
@@ -76,6 +78,14 @@ func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, i
 			return err
 		}
 		return encode(partial, w)
+	}
+	if e.r.isCustom() && strings.Contains(encoder, plainJSONEncoderID) {
+		b, err := e.r.encodeCustomAsJSON(e.v)
+		if err != nil {
+			return err
+		}
+		_, err = w.Write(append(b, '\n'))
+		return err
 	}
 	var s storedProto
 	var spliced []byte

@@ -49,10 +49,11 @@ func (r *Resource) isStoredInFormat(v *version, format *splice.Format) bool {
 
 // encodeItem returns v encoded as a list item in the given format.
 func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error) {
-	if format.Conversion.IsTable() {
-		return r.encodeTableRow(v, format)
-	}
-	f, err := v.representation(format.Name, func(f *representation) error {
+	f, err := v.representation(format.Name, func(f *representation) (err error) {
+		if r.isCustom() && format.MediaType == runtime.ContentTypeJSON && format.Conversion == "" {
+			f.bytes, err = r.encodeCustomAsJSON(v)
+			return err
+		}
 		o, err := r.itemToMarshal(v, format)
 		if err != nil {
 			return err

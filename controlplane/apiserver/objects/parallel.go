@@ -81,7 +81,7 @@ func (w *watcher) prefetchChanges(changes []*change) {
 	}
 	_ = w.r.forEachInParallel(w.ctx, len(changes), func(i int) error {
 		_, v, err := w.eventFor(changes[i])
-		if v != nil {
+		if v != nil && w.r.readStoredCustom(v) == nil {
 			_, err = w.r.decodedRepresentation(v)
 		}
 		return err

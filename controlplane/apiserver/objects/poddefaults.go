@@ -3,7 +3,6 @@ package objects
 import (
 	"bytes"
 	"hash/maphash"
-	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	corev1 "k8s.io/api/core/v1"
@@ -23,15 +22,13 @@ const (
 // can be used as they are. A pod can lack some if admission changed it, or if it was written by another Kubernetes
 // version or under other feature gates. The checker runs upstream's defaulter once for all replicas of a spec.
 type podDefaultsChecker struct {
-	defaulter runtime.ObjectDefaulter
-	seed      maphash.Seed
-
-	mu            sync.RWMutex
-	completeSpecs map[uint64]struct{} // by specHash
+	defaulter     runtime.ObjectDefaulter
+	seed          maphash.Seed
+	completeSpecs hashSet // by specHash
 }
 
 func newPodDefaultsChecker(defaulter runtime.ObjectDefaulter) *podDefaultsChecker {
-	return &podDefaultsChecker{defaulter: defaulter, seed: maphash.MakeSeed(), completeSpecs: map[uint64]struct{}{}}
+	return &podDefaultsChecker{defaulter: defaulter, seed: maphash.MakeSeed()}
 }
 
 // hasDefaults reports whether decoding would leave p unchanged. The metadata has no defaults. Those of the status are
@@ -41,10 +38,7 @@ func (c *podDefaultsChecker) hasDefaults(p *storedPod) bool {
 	if _, consistent := p.podIP(); !consistent || !wellFormed {
 		return false
 	}
-	c.mu.RLock()
-	_, known := c.completeSpecs[hash]
-	c.mu.RUnlock()
-	if known {
+	if c.completeSpecs.has(hash) {
 		return true
 	}
 	var pod corev1.Pod
@@ -55,12 +49,7 @@ func (c *podDefaultsChecker) hasDefaults(p *storedPod) bool {
 	if defaulted, err := pod.Spec.Marshal(); err != nil || !bytes.Equal(defaulted, p.spec) {
 		return false
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.completeSpecs) >= maxKnownSpecs {
-		clear(c.completeSpecs)
-	}
-	c.completeSpecs[hash] = struct{}{}
+	c.completeSpecs.add(hash, maxKnownSpecs)
 	return true
 }
 

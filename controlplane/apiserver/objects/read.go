@@ -80,8 +80,13 @@ func (r *Resource) lookupCurrentVersion(key string) (*version, int64, error) {
 	return r.currentByKey[key], r.rev, err
 }
 
-// Get serves requests with a resource version from memory, and passes the others to upstream's storage.
+// Get serves custom resources and requests with a resource version from memory, and passes the others to upstream's storage.
 func (r *Resource) Get(ctx context.Context, key string, o storage.GetOptions, into runtime.Object) error {
+	if o.ResourceVersion == "" && r.isCustom() {
+		if found, err := r.getLatestCustom(ctx, key, into); found || err != nil {
+			return err
+		}
+	}
 	if o.ResourceVersion == "" || r.checkLeader(ctx) != nil {
 		return r.Interface.Get(ctx, key, o, into)
 	}
@@ -105,6 +110,32 @@ func (r *Resource) Get(ctx context.Context, key string, o storage.GetOptions, in
 		}
 	}
 	return r.Interface.Get(ctx, key, o, into)
+}
+
+// getLatestCustom is a consistent read that caches the decoded object, because decoding a custom resource costs many times
+// as much as copying it. It leaves to upstream's storage what is missing, has just changed, or needs a key or a webhook.
+func (r *Resource) getLatestCustom(ctx context.Context, key string, into runtime.Object) (found bool, err error) {
+	full, err := r.storeKey(key, false)
+	if err != nil {
+		return false, err
+	}
+	v, _, err := r.lookupCurrentVersion(full)
+	if err != nil || v == nil || !r.isStoredAsServed(v.stored.Value()) {
+		return false, nil
+	}
+	if err := r.c.Fresh(ctx); err != nil {
+		return false, err
+	}
+	if latest, _, err := r.lookupCurrentVersion(full); err != nil || latest != v {
+		return false, nil
+	}
+	f, err := r.decodedRepresentation(v)
+	if err != nil {
+		return false, nil
+	}
+	r.cacheDecoded(v, f)
+	reflect.ValueOf(into).Elem().Set(reflect.ValueOf(f.object.DeepCopyObject()).Elem())
+	return true, nil
 }
 
 // cachedExistingObject returns the object that a write may assume to be current, which saves a read index. If it is stale, the

@@ -64,9 +64,9 @@ type Config struct {
 	Decorated bool
 	// NeedsDecorator, if not nil, limits Decorated to the objects for which it returns true.
 	NeedsDecorator func(runtime.Object) bool
-	// Table, if not nil, is the table convertor of a built-in resource's registry, and lets tables be sent row by row. It
-	// must turn each object into one row, and must not reorder a list.
-	Table rest.TableConvertor
+	// Table lets tables be sent row by row. It returns a table convertor like the registry's, which must turn each object into
+	// one row that does not depend on the rest of the list. The function and its result may be nil.
+	Table func() rest.TableConvertor
 }
 
 // Resource is the storage of one resource of the API, with lists and watches from memory.
@@ -83,14 +83,17 @@ type Resource struct {
 	metrics            cacheMetrics
 	exampleObject      runtime.Object
 	scheme             *runtime.Scheme // the scheme that knows the resource's type, or nil
+	kind               string          // empty if scheme is nil
 	// verifiedEncoders maps the identifier of each encoder whose output matched the stored bytes to its API version.
 	verifiedEncoders sync.Map
 	eventEncoders    sync.Map // of *eventEncoder, by name
 	// lastAPIVersion lets verified versions share the string of their API version.
 	lastAPIVersion atomic.Pointer[string]
 	podDefaults    *podDefaultsChecker // nil unless the resource is pods
-	pageEnds       pageEnds
-	pacer          fanOutPacer
+	// unchangedShapes holds the shapes of the custom resources that decoding is known to leave as they are.
+	unchangedShapes hashSet
+	pageEnds        pageEnds
+	pacer           fanOutPacer
 	// rebuilds is positive while mu is held to load the resource or to build its index.
 	rebuilds atomic.Int32
 
@@ -155,7 +158,7 @@ func New(c Config) (*Resource, error) {
 	}
 	for _, s := range c.Schemes {
 		if kinds, _, err := s.ObjectKinds(r.exampleObject); err == nil && r.scheme == nil {
-			r.scheme = s
+			r.scheme, r.kind = s, kinds[0].Kind
 			if kinds[0].GroupKind() == (schema.GroupKind{Kind: "Pod"}) && r.indexField == nodeNameSelector {
 				r.podDefaults = newPodDefaultsChecker(s)
 			}

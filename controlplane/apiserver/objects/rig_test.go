@@ -84,7 +84,7 @@ func newRig(t *testing.T, scheme *runtime.Scheme, codecs runtime.NegotiatedSeria
 	t.Cleanup(destroy)
 	r.config = objects.Config{
 		Source: b.Source(), Storage: raw, Prefix: "/registry", ResourcePrefix: root, Codec: r.codec, Transformer: identity.NewEncryptCheckTransformer(),
-		Name: name, New: one, Attrs: kstorage.DefaultNamespaceScopedAttr, Table: rest.NewDefaultTableConvertor(name),
+		Name: name, New: one, Attrs: kstorage.DefaultNamespaceScopedAttr, Table: func() rest.TableConvertor { return rest.NewDefaultTableConvertor(name) },
 	}
 	return r
 }

@@ -170,6 +170,7 @@ func TestResponses_MatchUpstreamForAllKinds(t *testing.T) {
 			}{
 				{"", 0}, {"limit=2", 0}, {"limit=1&continue=" + url.QueryEscape(page.Metadata.Continue), 0}, {"resourceVersion=0&limit=1", 0},
 				{"labelSelector=kind%3Deven&limit=1", 0}, {"labelSelector=kind%3Dnone", 0}, {"pretty=true", 0},
+				{"includeObject=Object", 0}, {"includeObject=None", 0},
 				{fmt.Sprintf("resourceVersion=%d&resourceVersionMatch=Exact", first+2), 0},
 				{initial, 4}, {initial + "&labelSelector=kind%3Deven", 3},
 				{fmt.Sprintf("resourceVersion=%d", first), 4}, {fmt.Sprintf("resourceVersion=%d&labelSelector=kind%%3Dodd", first), 2},

@@ -309,7 +309,7 @@ func (w *watcher) eventFor(c *change) (watch.EventType, *version, error) {
 			c.deleted.verifiedAPIVersion.Store(c.before.verifiedAPIVersion.Load()) // size is not copied, because only lists use it
 		})
 		// Decode now, because a failure in the encoder cannot be reported to the client.
-		if c.deleted.unreadable.Load() || !w.r.isVerified(c.deleted) {
+		if c.deleted.unreadable.Load() || !w.r.isVerified(c.deleted) && w.r.readStoredCustom(c.deleted) == nil {
 			if _, err := w.r.decodedRepresentation(c.deleted); err != nil {
 				return "", nil, err
 			}

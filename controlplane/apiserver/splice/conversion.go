@@ -14,18 +14,29 @@ type Conversion string
 
 // The conversions that can be spliced. All of them are to meta.k8s.io/v1.
 const (
-	Metadata         Conversion = "metadata"           // a PartialObjectMetadata, as JSON or protobuf
-	Table            Conversion = "table"              // a TableRow with the object's metadata, as JSON
-	TableWithObjects Conversion = "table with objects" // a TableRow with the whole object, as JSON
+	Metadata            Conversion = "metadata"              // a PartialObjectMetadata, as JSON or protobuf
+	Table               Conversion = "table"                 // a TableRow with the object's metadata, as JSON
+	TableWithObjects    Conversion = "table with objects"    // a TableRow with the whole object, as JSON
+	TableWithoutObjects Conversion = "table without objects" // a TableRow with only its cells, as JSON
 )
 
 // IsTable reports whether the items are the rows of a table.
-func (c Conversion) IsTable() bool { return c == Table || c == TableWithObjects }
+func (c Conversion) IsTable() bool {
+	return c == Table || c == TableWithObjects || c == TableWithoutObjects
+}
 
-// ConvertibleItems are Items that honor Format.Conversion.
+// ConvertibleItems are Items that honor the conversion Metadata, and may have a table.
 type ConvertibleItems interface {
 	Items
-	CanConvert(to Conversion) bool
+	// Rows returns the items as the rows of a table, or nil if upstream has to build the table.
+	Rows() TableRows
+}
+
+// TableRows are the rows of a table.
+type TableRows interface {
+	Items
+	// Columns describes the cells. It replaces the handler's columns, which can differ for a moment after a CRD has changed.
+	Columns() ([]metav1.TableColumnDefinition, error)
 }
 
 // maxAcceptClauses is small enough that upstream's sorting of the clauses keeps equal ones in their order.
@@ -52,6 +63,8 @@ func requestedConversion(r *http.Request) Conversion {
 			return Table
 		case metav1.IncludeObject:
 			return TableWithObjects
+		case metav1.IncludeNone:
+			return TableWithoutObjects
 		}
 	}
 	return ""

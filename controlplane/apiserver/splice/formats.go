@@ -3,6 +3,7 @@ package splice
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"math"
 	"slices"
@@ -33,17 +34,35 @@ var errNotEmptyList = errors.New("the handler's response is not an empty list")
 func isCompleteJSON(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
 
 // splitAroundItemsJSON cannot match inside a string, because quotes are escaped there.
-func splitAroundItemsJSON(empty []byte, _ Items, format *Format) (head, end []byte, err error) {
-	key := `"items":`
-	if format.Conversion.IsTable() {
-		key = `"rows":`
+func splitAroundItemsJSON(empty []byte, items Items, _ *Format) (head, end []byte, err error) {
+	if rows, ok := items.(TableRows); ok {
+		return splitAroundRows(empty, rows)
 	}
+	const key = `"items":`
 	for _, noItems := range []string{"[]", "null"} {
 		if before, after, found := bytes.Cut(empty, []byte(key+noItems)); found {
 			return slices.Concat(before, []byte(key+"[")), slices.Concat([]byte("]"), after), nil
 		}
 	}
 	return nil, nil, errNotEmptyList
+}
+
+// splitAroundRows replaces the last two fields of a table, which are its columns and its rows.
+func splitAroundRows(empty []byte, rows TableRows) (head, end []byte, err error) {
+	const key = `"columnDefinitions":`
+	before, _, found := bytes.Cut(empty, []byte(key))
+	if !found {
+		return nil, nil, errNotEmptyList
+	}
+	columns, err := rows.Columns()
+	if err != nil {
+		return nil, nil, err
+	}
+	encoded, err := json.Marshal(columns)
+	if err != nil {
+		return nil, nil, err
+	}
+	return slices.Concat(before, []byte(key), encoded, []byte(`,"rows":[`)), []byte("]}\n"), nil
 }
 
 func itemPrefixJSON(b []byte, _ Items, i int, _ *Format) ([]byte, error) {

@@ -20,6 +20,20 @@ type Format struct {
 	APIVersion string // Version as text
 	Name       string // identifies the combination of MediaType, Version and Conversion
 	Conversion Conversion
+	// RowObject is the format of the object in each row of a table. It is nil if the items are not rows with objects.
+	RowObject *Format
+}
+
+func newFormat(mediaType string, version schema.GroupVersion, conversion Conversion) *Format {
+	f := &Format{MediaType: mediaType, Version: version, APIVersion: version.String(), Conversion: conversion}
+	f.Name = mediaType + " " + f.APIVersion + string(conversion)
+	switch conversion {
+	case Table:
+		f.RowObject = newFormat(mediaType, version, Metadata)
+	case TableWithObjects:
+		f.RowObject = newFormat(mediaType, version, "")
+	}
+	return f
 }
 
 // Items supplies the encoded items of a list. Repeated calls for an item must return the same bytes, except
@@ -40,11 +54,15 @@ func SetItems(ctx context.Context, resource schema.GroupResource, items Items) b
 	if !ok || w.items != nil || w.info.APIGroup != resource.Group || w.info.Resource != resource.Resource {
 		return false
 	}
-	if c, ok := items.(ConvertibleItems); w.conversion != "" && (!ok || !c.CanConvert(w.conversion)) {
+	convertible, ok := items.(ConvertibleItems)
+	if w.conversion != "" && !ok {
 		return false
 	}
+	if w.conversion.IsTable() {
+		items = convertible.Rows()
+	}
 	w.items = items
-	return true
+	return items != nil
 }
 
 // Middleware enables splicing for eligible list requests. It belongs between authorization and the API handlers.
@@ -70,12 +88,15 @@ func MayBeIndented(r *http.Request) bool {
 		strings.HasPrefix(agent, "curl") || strings.HasPrefix(agent, "Wget") || strings.HasPrefix(agent, "Mozilla/5.0")
 }
 
+// ResponseIsAudited reports whether the audit log records the object that upstream encodes in response to r.
+func ResponseIsAudited(r *http.Request) bool {
+	a := audit.AuditContextFrom(r.Context())
+	return a.Enabled() && a.GetEventLevel().GreaterOrEqual(auditapi.LevelRequestResponse)
+}
+
 // canSplice reports whether the form of the items is known in every response that r may get.
 func canSplice(r *http.Request) bool {
-	if a := audit.AuditContextFrom(r.Context()); a.Enabled() && a.GetEventLevel().GreaterOrEqual(auditapi.LevelRequestResponse) {
-		return false
-	}
-	if MayBeIndented(r) {
+	if ResponseIsAudited(r) || MayBeIndented(r) {
 		return false
 	}
 	if requestedConversion(r) != "" {

@@ -68,7 +68,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	w.buffering = false
 	gv := schema.GroupVersion{Group: w.info.APIGroup, Version: w.info.APIVersion}
 	out := &countingWriter{w: w.ResponseWriter}
-	err := w.writeSplicedList(out, l, &Format{MediaType: mediaType, Version: gv, APIVersion: gv.String(), Name: mediaType + " " + gv.String() + string(w.conversion), Conversion: w.conversion})
+	err := w.writeSplicedList(out, l, newFormat(mediaType, gv, w.conversion))
 	if out.err != nil {
 		return 0, out.err // the client has disconnected
 	}

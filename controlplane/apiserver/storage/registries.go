@@ -3,9 +3,10 @@ package storage
 import (
 	"sync"
 
+	crdtable "k8s.io/apiextensions-apiserver/pkg/registry/customresourcedefinition/tableconvertor"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apiserver/pkg/registry/rest"
+	"k8s.io/apiserver/pkg/storage/storagebackend"
 	"k8s.io/kubernetes/pkg/apis/core"
 	"k8s.io/kubernetes/pkg/printers"
 	"k8s.io/kubernetes/pkg/printers/internalversion"
@@ -37,12 +38,24 @@ var builtInTables = sync.OnceValue(func() rest.TableConvertor {
 	return printerstorage.TableConvertor{TableGenerator: printers.NewTableGenerator().With(internalversion.AddHandlers)}
 })
 
-// tableConvertor returns the table convertor of a resource that grows with the cluster, and nil for the others.
-func tableConvertor(r schema.GroupResource) rest.TableConvertor {
-	switch r.String() {
+// tableConvertor returns the value of objects.Config.Table for a resource that grows with the cluster, and nil for the others.
+// Check a resource's printer before adding it: those of FlowSchemas and StorageClasses look at the whole list.
+func (b *Backend) tableConvertor(c *storagebackend.ConfigForResource, example runtime.Object) func() rest.TableConvertor {
+	if _, custom := example.(runtime.Unstructured); custom {
+		columns := &crdColumns{store: b.store, key: definitionKey(c), version: example.GetObjectKind().GroupVersionKind().Version}
+		return columns.convertor
+	}
+	switch c.GroupResource.String() {
 	case "pods", "nodes", "services", "endpoints", "configmaps", "secrets", "persistentvolumes", "persistentvolumeclaims",
-		"deployments.apps", "replicasets.apps", "jobs.batch", "endpointslices.discovery.k8s.io", "leases.coordination.k8s.io":
-		return builtInTables()
+		"namespaces", "serviceaccounts", "resourcequotas", "deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps",
+		"controllerrevisions.apps", "jobs.batch", "cronjobs.batch", "endpointslices.discovery.k8s.io", "leases.coordination.k8s.io",
+		"ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io", "horizontalpodautoscalers.autoscaling", "poddisruptionbudgets.policy",
+		"rolebindings.rbac.authorization.k8s.io", "clusterrolebindings.rbac.authorization.k8s.io":
+		return builtInTables
+	case "roles.rbac.authorization.k8s.io", "clusterroles.rbac.authorization.k8s.io":
+		return func() rest.TableConvertor { return rest.NewDefaultTableConvertor(c.GroupResource) }
+	case "customresourcedefinitions.apiextensions.k8s.io":
+		return crdtable.New
 	}
 	return nil
 }

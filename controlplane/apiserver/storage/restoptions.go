@@ -69,7 +69,7 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 			Source: b.Source(), Storage: raw, Prefix: c.Prefix, ResourcePrefix: prefix, Codec: c.Codec, Transformer: transformerOf(c),
 			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource],
 			Defined: func() int64 { return b.definedAt(c) }, StopsOnRedefinition: true,
-			NeedsDecorator: needsDecorator, Table: tableConvertor(c.GroupResource),
+			NeedsDecorator: needsDecorator, Table: b.tableConvertor(c, newFunc()),
 		})
 		if err != nil {
 			destroy()
@@ -86,10 +86,14 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 // compares this with upstream's source.
 var decorated = map[schema.GroupResource]bool{{Resource: "services"}: true, {Resource: "persistentvolumeclaims"}: true}
 
+// definitionKey is the store key of a custom resource's CRD.
+func definitionKey(c *storagebackend.ConfigForResource) string {
+	return path.Join("/", c.Prefix, "apiextensions.k8s.io/customresourcedefinitions", c.GroupResource.String())
+}
+
 // definedAt is the revision of a custom resource's definition, and 0 for one that is built in.
 func (b *Backend) definedAt(c *storagebackend.ConfigForResource) int64 {
-	key := path.Join("/", c.Prefix, "apiextensions.k8s.io/customresourcedefinitions", c.GroupResource.String())
-	resp, err := b.store.Range(&pb.RangeRequest{Key: []byte(key)})
+	resp, err := b.store.Range(&pb.RangeRequest{Key: []byte(definitionKey(c))})
 	switch {
 	case err != nil:
 		return b.store.Revision()
