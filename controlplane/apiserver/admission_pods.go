@@ -42,6 +42,9 @@ func (i podInformer) Lister() corelisters.PodLister {
 
 // ForResource provides the parameters of admission policies.
 func (f admissionInformerFactory) ForResource(resource schema.GroupVersionResource) (informers.GenericInformer, error) {
+	if resource.GroupResource() == corev1.Resource("secrets") {
+		return nil, errSecretsLackData // Upstream then starts an informer of its own.
+	}
 	informer, err := f.SharedInformerFactory.ForResource(resource)
 	if err != nil {
 		return nil, err

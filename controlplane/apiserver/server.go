@@ -191,14 +191,14 @@ func (s *Server) build() error {
 func (s *Server) shareCaches() error {
 	core := s.gate.informers.Core().V1()
 	for _, i := range []cache.SharedIndexInformer{
-		core.Nodes().Informer(), core.Secrets().Informer(), core.ServiceAccounts().Informer(), core.Services().Informer(),
+		core.Nodes().Informer(), core.ServiceAccounts().Informer(), core.Services().Informer(),
 		core.PersistentVolumes().Informer(), s.gate.informers.Discovery().V1().EndpointSlices().Informer(),
 	} {
 		if err := i.SetTransform(s.Share); err != nil {
 			return fmt.Errorf("set up object sharing between the informer caches: %w", err)
 		}
 	}
-	return nil
+	return core.Secrets().Informer().SetTransform(func(o any) (any, error) { return s.Share(withoutUnreadData(o)) })
 }
 
 // inside puts a filter behind all of upstream's, authorization the last of them.
@@ -304,6 +304,7 @@ func named(name string, check func() error) healthz.HealthChecker {
 }
 
 // Informers are the server's own, which it runs for its authorization and admission. Ask for more before Run.
+// That of Secrets holds only the data of tokens.
 func (s *Server) Informers() informers.SharedInformerFactory { return s.gate.informers }
 
 // Share is the transform for other informers of this process: with it they hold the objects that the server's hold.
