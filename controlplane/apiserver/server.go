@@ -133,6 +133,7 @@ func (s *Server) build() error {
 	}
 	installObservers(s.settings, front, s.generic, &config.ApiExtensions.GenericConfig.Config)
 	inside(front, splice.Middleware)
+	inside(front, withCachedDiscovery)
 	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)
 	inside(front, s.withVersionHooks)
