@@ -42,6 +42,9 @@ spec:
     - {name: Node, type: string, jsonPath: .spec.nodeName, description: a node}
     - {name: Ready, type: string, jsonPath: '.spec.parts[?(@.name=="a")].size', priority: 1}
     - {name: Number, type: number, jsonPath: .spec.free.n}
+    - {name: Text, type: string, jsonPath: .spec.free.text}
+    - {name: Since, type: date, jsonPath: .spec.free.since}
+    - {name: Size, type: integer, jsonPath: '.spec.parts[0].size'}
     - {name: App, type: string, jsonPath: .metadata.labels.app}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     schema:
@@ -87,7 +90,7 @@ func randomGizmo(rng *rand.Rand, group, name string) string {
 		return anyOf(unusual...)
 	}
 	text := func() string {
-		return mostly(anyOf(`"a"`, `""`, `"\u003cü\u003e \"\n"`), `"<raw>"`, `"\u0061"`, `"\u2028"`, "\"\u2028\"", `"\ud800"`, `null`)
+		return mostly(anyOf(`"a"`, `""`, `"\u003cü\u003e \"\n"`), `"<raw>"`, `"a\u0026b"`, `"\u0000\\"`, `"\u0061"`, `"\u2028"`, "\"\u2028\"", `"\ud800"`, `null`)
 	}
 	time := func() string {
 		return mostly(`"2001-02-03T04:05:06Z"`, `"2001-02-03T04:05:06.5+01:00"`, `"0001-01-01T00:00:00Z"`, `null`, `"never"`)
@@ -100,7 +103,7 @@ func randomGizmo(rng *rand.Rand, group, name string) string {
 		mostly(``, `,"ownerReferences":[{"controller":false,"name":"o"}]`, `,"resourceVersion":"7"`) + `,"uid":"u"}`
 	number := mostly(anyOf(`1`, `0.5`, `-9007199254740993`, `1e+21`), `1.0`, `1e3`, `-0`, `9223372036854775808`)
 	embedded := mostly(`{"kind":"A","metadata":{"creationTimestamp":`+time()+`,"name":`+anyOf(`"a"`, `""`)+`}}`, `{"kind":1}`, `{"metadata":{"extra":1}}`)
-	spec := `{"embedded":` + embedded + `,"free":{"n":` + number + `,"text":` + text() + `}` +
+	spec := `{"embedded":` + embedded + `,"free":{"n":` + number + `,"since":` + mostly(time(), `5`, `""`, `"null"`, `"2999-01-01T00:00:00Z"`, `["2001-02-03T04:05:06Z"]`) + `,"text":` + text() + `}` +
 		mostly(`,"nodeName":`+anyOf(`"a"`, `"b"`), ``, `,"nodeName":null`, `,"nodeName":"a","nodeName":"b"`) +
 		`,"parts":` + mostly(`[{"name":"a","size":2}]`, `[{"name":"a"}]`, `[]`, `null`, `[{"name":"a","pruned":true,"size":2}]`) + mostly(``, `,"pruned":1`) + `}`
 	return `{"apiVersion":"` + group + mostly(`/v1"`, `/v2"`) + mostly(``, `,"data":true`) + `,"kind":"Gizmo","metadata":` + metadata + `,"spec":` + spec + "}\n"

@@ -21,7 +21,7 @@
 // A custom resource is not decoded for its labels or metadata, which no schema can change. It is also sent as it is
 // stored, once decoding has left another object of the same shape unchanged.
 //
-// The cells of a table are computed for each request if they can contain an age. The object
+// The cells of a table are computed for each request if they can contain an age. Only a CRD says which ones cannot. The object
 // in a row is a cached list item.
 //
 // # Informers

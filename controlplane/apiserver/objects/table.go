@@ -1,13 +1,12 @@
 package objects
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/registry/rest"
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/splice"
@@ -40,14 +39,19 @@ func (t *tableRows) Columns() ([]metav1.TableColumnDefinition, error) {
 	return table.ColumnDefinitions, nil
 }
 
-// convert returns a table whose only row is v. Any cell may contain an age, so the decoded object is cached instead of them.
+// convert is like convertToRow. Any cell may contain an age, so the decoded object is cached instead of them.
 func (t *tableRows) convert(v *version, options *metav1.TableOptions) (*metav1.Table, error) {
 	f, err := t.r.decodedRepresentation(v)
 	if err != nil {
 		return nil, err
 	}
 	t.r.cacheDecoded(v, f)
-	table, err := t.convertor.ConvertToTable(t.r.ctx, f.object, options)
+	return t.r.convertToRow(t.convertor, v, f, options)
+}
+
+// convertToRow returns a table whose only row is v.
+func (r *Resource) convertToRow(convertor rest.TableConvertor, v *version, decoded *representation, options *metav1.TableOptions) (*metav1.Table, error) {
+	table, err := convertor.ConvertToTable(r.ctx, decoded.object, options)
 	if err != nil {
 		return nil, fmt.Errorf("convert %s to a table: %w", v.stored.Key(), err)
 	}
@@ -58,17 +62,13 @@ func (t *tableRows) convert(v *version, options *metav1.TableOptions) (*metav1.T
 }
 
 func (t *tableRows) Append(b []byte, i int, format *splice.Format) ([]byte, error) {
-	table, err := t.convert(t.versions[i], &t.options)
+	b, err := t.appendRowStart(b, t.versions[i])
 	if err != nil {
 		return nil, err
 	}
-	row := &table.Rows[0]
-	row.Object = runtime.RawExtension{}
-	withoutObject, err := json.Marshal(row)
-	if err != nil || format.RowObject == nil {
-		return append(b, withoutObject...), err
+	if b = append(b, `,"object":`...); format.RowObject == nil {
+		return append(b, "null}"...), nil
 	}
-	b = append(b, bytes.TrimSuffix(withoutObject, []byte("null}"))...) // The object is the last field.
 	object, err := t.r.encodeItem(t.versions[i], format.RowObject)
 	if err != nil {
 		return nil, err
@@ -77,4 +77,67 @@ func (t *tableRows) Append(b []byte, i int, format *splice.Format) ([]byte, erro
 		b, object = append(b, `{"kind":"`+t.r.kind+`","apiVersion":"`+format.APIVersion+`",`...), object[1:]
 	}
 	return append(append(b, object...), '}'), nil
+}
+
+// appendRowStart appends the JSON of a row up to its object.
+func (t *tableRows) appendRowStart(b []byte, v *version) ([]byte, error) {
+	if custom, ok := t.convertor.(*CustomTable); ok {
+		return custom.appendRowStart(b, t.r, v)
+	}
+	table, err := t.convert(v, &t.options)
+	if err != nil {
+		return nil, err
+	}
+	row := &table.Rows[0]
+	if b, err = appendCells(b, row.Cells, appendCell); err != nil || len(row.Conditions) == 0 {
+		return b, err
+	}
+	conditions, err := json.Marshal(row.Conditions)
+	return append(append(b, `,"conditions":`...), conditions...), err
+}
+
+// appendCells appends the first field of a row.
+func appendCells(b []byte, cells []any, appendOne func([]byte, any) ([]byte, error)) (_ []byte, err error) {
+	b = append(b, `{"cells":[`...)
+	for i, cell := range cells {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		if b, err = appendOne(b, cell); err != nil {
+			return nil, err
+		}
+	}
+	return append(b, ']'), nil
+}
+
+// appendCell appends what json.Marshal returns, and is several times as fast for the usual cells.
+func appendCell(b []byte, cell any) ([]byte, error) {
+	switch cell := cell.(type) {
+	case int64:
+		return strconv.AppendInt(b, cell, 10), nil
+	case string:
+		if quoted, ok := appendSimpleString(b, cell); ok {
+			return quoted, nil
+		}
+	}
+	encoded, err := json.Marshal(cell)
+	return append(b, encoded...), err
+}
+
+// appendSimpleString returns false if s needs other escapes than those of "<none>".
+func appendSimpleString(b []byte, s string) (_ []byte, ok bool) {
+	b = append(b, '"')
+	for _, c := range []byte(s) {
+		switch {
+		case c == '<':
+			b = append(b, `\u003c`...)
+		case c == '>':
+			b = append(b, `\u003e`...)
+		case c < ' ' || c > '~' || c == '"' || c == '\\' || c == '&':
+			return nil, false
+		default:
+			b = append(b, c)
+		}
+	}
+	return append(b, '"'), true
 }

@@ -6,10 +6,10 @@ import (
 	"sync"
 
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
-	"k8s.io/apiextensions-apiserver/pkg/registry/customresource/tableconvertor"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/registry/rest"
 
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/objects"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -83,7 +83,7 @@ func newCustomConvertor(stored *store.Version, version string) rest.TableConvert
 			{Name: "Age", Type: "date", Description: metav1.ObjectMeta{}.SwaggerDoc()["creationTimestamp"], JSONPath: ".metadata.creationTimestamp"},
 		}
 	}
-	convertor, err := tableconvertor.New(columns)
+	convertor, err := objects.NewCustomTable(columns, stored.ModRevision())
 	if err != nil {
 		return nil
 	}
