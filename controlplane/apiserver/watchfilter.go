@@ -7,13 +7,14 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/request"
 
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/watchgzip"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/objects"
 	"github.com/tripod-cluster/tripod/internal/kube/relist"
 )
 
-// withCheaperWatches lowers the cost of the watches that every node has.
+// withCheaperWatches lowers the cost of the watches of informers, and of those that every node has.
 func withCheaperWatches(next http.Handler) http.Handler {
-	batched := objects.BatchFlushes(next)
+	unbatched, batched := watchgzip.Middleware(next), watchgzip.Middleware(objects.BatchFlushes(next))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		info, ok := request.RequestInfoFrom(r.Context())
 		if !ok || info.Verb != "watch" {
@@ -29,7 +30,7 @@ func withCheaperWatches(next http.Handler) http.Handler {
 		if info.APIGroup == "" && info.Resource == "services" {
 			batched.ServeHTTP(w, r)
 		} else {
-			next.ServeHTTP(w, r)
+			unbatched.ServeHTTP(w, r)
 		}
 	})
 }
