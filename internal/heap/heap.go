@@ -1,9 +1,9 @@
 // Package heap bounds the garbage of a process with a large heap.
 //
 // By default, Go lets the heap grow to twice its live size before it collects. The cost of a collection depends only on
-// the part of the heap with pointers, so this package allows as much garbage as that part. The allowance does not depend
-// on the load, because a burst can begin at any time. There is no memory limit, because Go collects continuously when
-// the live heap approaches one.
+// the part of the heap with pointers, so this package allows as much garbage as that part. That allowance does not depend
+// on the load, because a burst can begin at any time. A small heap gets more during a burst, and returns it afterwards.
+// There is no memory limit, because Go collects continuously when the live heap approaches one.
 package heap
 
 import (
@@ -109,8 +109,13 @@ func (t *tuner) afterCollection() {
 	live, scannable, stacks := samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
 	// The scannable size also counts what was allocated since the collection.
 	s, limit := size{float64(live + stacks), float64(min(scannable, live) + stacks)}, heapLimit(MemoryCapacity())
-	percent, start := s.percent(limit), new(t.progress.read())
-	start.allocated += uint64(s.garbage())
+	percent, garbage := s.percent(limit), s.garbage()
+	if raised := s.burstPercent(currentBurst.bytes.Load(), MemoryCapacity(), limit); raised > percent {
+		percent, garbage = raised, s.live*float64(raised)/100
+		currentBurst.raisedAllowance.Store(true)
+	}
+	start := new(t.progress.read())
+	start.allocated += uint64(garbage)
 	if growing := growth.Load().percent(s.live, limit, time.Now()); growing > percent {
 		percent, start = growing, nil
 	}

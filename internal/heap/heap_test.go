@@ -34,6 +34,49 @@ func TestSize_GarbageAndPercent(t *testing.T) {
 	}
 }
 
+func TestSize_BurstPercent(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
+	small := size{100 * mib, 60 * mib}
+	for _, c := range []struct {
+		name                 string
+		size                 size
+		burstBytes, capacity uint64
+		limit                float64
+		want                 int
+	}{
+		{"no burst", small, 0, 8 * gib, 6 * gib, 0},
+		{"short burst", small, 150 * mib, 8 * gib, 6 * gib, 150},
+		{"long burst", small, gib, 8 * gib, 6 * gib, 256},
+		{"small host", small, gib, gib, 768 * mib, 64},
+		{"short of memory", small, gib, 8 * gib, 120 * mib, 20},
+		{"out of memory", small, gib, 8 * gib, 1, 0},
+		{"unknown memory", small, gib, 0, 0, 0},
+		{"tiny heap", size{mib, mib}, gib, 8 * gib, 6 * gib, maxPercent},
+	} {
+		if got := c.size.burstPercent(c.burstBytes, c.capacity, c.limit); got != c.want {
+			t.Errorf("%s: got %d%%, want %d%%", c.name, got, c.want)
+		}
+	}
+}
+
+func TestBurst_ReleasesOnceAndOnlyARaisedAllowance(t *testing.T) {
+	var b burst
+	for _, raised := range []bool{false, true} {
+		b.record(busyBytes)
+		b.record(0) // A short pause does not end the burst.
+		b.record(busyBytes)
+		if got := b.bytes.Load(); got != 2*busyBytes {
+			t.Errorf("got a burst of %d bytes, want %d", got, 2*busyBytes)
+		}
+		b.raisedAllowance.Store(raised)
+		for poll := 1; poll <= 2*burstEndPolls; poll++ {
+			if got, want := b.record(busyBytes-1), raised && poll == burstEndPolls; got != want {
+				t.Errorf("raised = %t, quiet poll %d: got release = %t, want %t", raised, poll, got, want)
+			}
+		}
+	}
+}
+
 var sink []byte
 
 func TestProgress_ReachesAStartOnlyBeforeTheNextCollection(t *testing.T) {

@@ -47,13 +47,16 @@ func (p progress) reached(start *progress) bool {
 // triggerCollections starts the collections that Go would start too late. It never returns.
 func triggerCollections() {
 	var reader progressReader
-	var periodStart progress
+	var periodStart, previous progress
 	for tick := 1; ; tick++ {
 		time.Sleep(pollInterval)
 		now := reader.read()
-		if now.reached(earlyStart.Load()) {
+		if mustRelease := currentBurst.record(now.allocated - previous.allocated); mustRelease {
+			debug.FreeOSMemory()
+		} else if now.reached(earlyStart.Load()) {
 			runtime.GC()
 		}
+		previous = now
 		if tick%int(idlePeriod/pollInterval) == 0 {
 			if now.allocated-periodStart.allocated < idleBytes {
 				releaseGarbage()
