@@ -19,7 +19,7 @@ const maxCachedRoutes = 4096
 // API group, about 300 in the core group, although the result does not depend on the namespace or name.
 type cachingRouter struct {
 	restful.CurlyRouter
-	writes writeroutes.Routes
+	writes *writeroutes.Routes
 
 	mu    sync.RWMutex
 	cache map[routeKey]selectedRoute
@@ -36,13 +36,9 @@ type selectedRoute struct {
 	route   *restful.Route
 }
 
-func (s *Server) installRouter(builtIn *genericapiserver.GenericAPIServer) error {
-	writes, err := writeroutes.New(s.generic, sharedStorage{&s.resources})
-	if err != nil {
-		return err
-	}
-	builtIn.Handler.GoRestfulContainer.Router(&cachingRouter{writes: writes})
-	return nil
+// newCachingRouter adds an admission plugin to builtIn, so it must precede the creation of that server.
+func newCachingRouter(builtIn *genericapiserver.Config) *cachingRouter {
+	return &cachingRouter{writes: writeroutes.New(builtIn)}
 }
 
 func (r *cachingRouter) SelectRoute(services []*restful.WebService, req *http.Request) (*restful.WebService, *restful.Route, error) {

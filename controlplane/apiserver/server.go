@@ -147,6 +147,7 @@ func (s *Server) build() error {
 		front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return before(build(api, c)) }
 	}
 	s.sessions = detachNodeRequests(front, s.settings.Handlers)
+	router := newCachingRouter(s.generic)
 	s.generic.SkipOpenAPIInstallation = true // openapidocs replaces it
 	chain, err := config.Complete()
 	if err != nil {
@@ -166,9 +167,7 @@ func (s *Server) build() error {
 	if err := s.wrapStartHooks(); err != nil {
 		return err
 	}
-	if err := s.installRouter(kube); err != nil {
-		return err
-	}
+	kube.Handler.GoRestfulContainer.Router(router)
 	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
 		return fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}

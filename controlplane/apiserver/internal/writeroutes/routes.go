@@ -1,117 +1,111 @@
-// Package writeroutes lowers the cost of managed fields in the most frequent writes.
+// Package writeroutes keeps the writes of built-in kinds from working on what they do not change.
 //
-// For each write, upstream validates the old and the new object against a schema that was generated from their own Go
-// type. For a status write, it also compares the specs and then discards that difference. A type converter can skip
-// both, but upstream's server has no option for one. This package therefore runs upstream's route installer again with
-// such a converter. The handlers, registries, API validation, admission and metrics remain upstream's.
+// Upstream's handlers convert, validate and compare whole objects, and decode their managed fields twice. This package runs
+// the same handlers, registries, admission and field manager, but gives them less input:
+//
+//   - A patch is applied to only the fields that it mentions (patch.go).
+//   - The field manager compares only the fields that differ, and decodes only the entries that change (tracker.go).
+//   - An apply decodes its body once, and skips the search for fields to remove if there are none (apply.go).
+//
+// Each shortcut checks its preconditions and its result. If a check or the handler fails before admission, the attempt is
+// repeated without the shortcut, so every error is upstream's own (write.go).
 package writeroutes
 
 import (
-	"fmt"
+	"context"
+	"log/slog"
 	"net/http"
-	"path"
 	"strings"
+	"sync"
 
 	"github.com/emicklei/go-restful/v3"
-	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/managedfields"
-	"k8s.io/apiserver/pkg/endpoints"
-	"k8s.io/apiserver/pkg/registry/generic"
-	"k8s.io/apiserver/pkg/registry/rest"
+	"k8s.io/apiserver/pkg/admission"
+	"k8s.io/apiserver/pkg/endpoints/handlers"
+	"k8s.io/apiserver/pkg/endpoints/request"
 	"k8s.io/apiserver/pkg/server"
-	"k8s.io/kubernetes/pkg/api/legacyscheme"
 )
 
-// Routes holds the handlers that replace those of the server's routes.
-type Routes map[routeID]restful.RouteFunction
+// Routes replaces the handlers of a server's writes. Upstream shows its registries only to admission plugins, so Routes is
+// also a plugin. It takes over a resource after upstream's handler has validated the first write to it.
+type Routes struct {
+	config    *server.Config
+	resources sync.Map // resourceID to *resource, which is nil if upstream's handlers stay
+}
 
-type routeID struct{ method, pathTemplate string }
+type resourceID struct {
+	schema.GroupVersionResource
+	subresource string
+}
 
-// New builds the handlers for the server of the built-in API groups, whose completed configuration is c. storage must
-// return the storage that the server already uses.
-func New(c *server.Config, storage generic.RESTOptionsGetter) (Routes, error) {
-	converter, err := newUpstreamConverter(c.OpenAPIV3Config)
+// New adds its result to the admission plugins of c, which configures the server of the built-in API groups.
+func New(c *server.Config) *Routes {
+	routes := &Routes{config: c}
+	c.AdmissionControl = admission.NewChainHandler(c.AdmissionControl, routes)
+	return routes
+}
+
+// Handles implements admission.Interface.
+func (*Routes) Handles(operation admission.Operation) bool {
+	return operation == admission.Create || operation == admission.Update
+}
+
+// Validate implements admission.ValidationInterface, and admits everything.
+func (routes *Routes) Validate(_ context.Context, _ admission.Attributes, o admission.ObjectInterfaces) error {
+	scope, ok := o.(*handlers.RequestScope)
+	if !ok || scope.Subresource != "" && scope.Subresource != "status" {
+		return nil
+	}
+	id := resourceID{scope.Resource, scope.Subresource}
+	if _, known := routes.resources.Load(id); known {
+		return nil
+	}
+	r, err := newResource(*scope, routes.config.AdmissionControl)
 	if err != nil {
-		return nil, fmt.Errorf("build the schema for managed fields: %w", err)
+		slog.Warn("the writes of a resource are slower than usual", "resource", scope.Resource.String(), "err", err)
 	}
-	routes := Routes{}
-	for _, r := range resources {
-		if !c.MergedResourceConfig.ResourceEnabled(r.name) {
-			continue
-		}
-		if err := routes.add(r, c, storage, converter); err != nil {
-			return nil, fmt.Errorf("build the write routes of %s: %w", r.name.Resource, err)
-		}
-	}
-	return routes, nil
-}
-
-// Replace returns the route to use for a request that the server's router has matched with route.
-func (routes Routes) Replace(route *restful.Route, contentType string) *restful.Route {
-	handler := routes[routeID{route.Method, route.Path}]
-	if handler == nil || !isUpdateOperation(route.Method, types.PatchType(contentType)) {
-		return route
-	}
-	replaced := *route
-	replaced.Function = handler
-	return &replaced
-}
-
-// isUpdateOperation reports whether a request is certainly a write other than server-side apply.
-func isUpdateOperation(method string, patch types.PatchType) bool {
-	if method == http.MethodPatch {
-		return patch == types.StrategicMergePatchType || patch == types.MergePatchType || patch == types.JSONPatchType
-	}
-	return method == http.MethodPost || method == http.MethodPut
-}
-
-func (routes Routes) add(r resource, c *server.Config, storage generic.RESTOptionsGetter, upstream managedfields.TypeConverter) error {
-	all, err := r.newRegistries(storage)
-	if err != nil {
-		return err
-	}
-	for subresource, kind := range r.kinds {
-		installer := newInstaller(c, r.name.GroupVersion())
-		// A subresource can only be installed together with its parent.
-		installer.Storage = map[string]rest.Storage{r.name.Resource: all[""], path.Join(r.name.Resource, subresource): all[subresource]}
-		if installer.TypeConverter, err = newStructConverter(upstream, installer.GroupVersion.WithKind(kind), subresource); err != nil {
-			return err
-		}
-		container := restful.NewContainer()
-		if _, _, err := installer.InstallREST(container); err != nil {
-			return err
-		}
-		for _, route := range container.RegisteredWebServices()[0].Routes() {
-			if strings.HasSuffix(route.Path, subresource) {
-				routes[routeID{route.Method, route.Path}] = route.Function
-			}
-		}
-	}
+	routes.resources.LoadOrStore(id, r)
 	return nil
 }
 
-func newInstaller(c *server.Config, version schema.GroupVersion) *endpoints.APIGroupVersion {
-	scheme, root := legacyscheme.Scheme, server.APIGroupPrefix
-	if version.Group == "" {
-		root = server.DefaultLegacyAPIPrefix
+// Replace returns the route to use for a request that the server's router has matched with route.
+func (routes *Routes) Replace(route *restful.Route, contentType string) *restful.Route {
+	if !isCommonWrite(route.Method, contentType) {
+		return route
 	}
-	group := server.NewDefaultAPIGroupInfo(version.Group, scheme, legacyscheme.ParameterCodec, legacyscheme.Codecs)
-	return &endpoints.APIGroupVersion{
-		Root: root, GroupVersion: version, OptionsExternalVersion: group.OptionsExternalVersion,
-		Serializer: group.NegotiatedSerializer, ParameterCodec: group.ParameterCodec, Namer: meta.NewAccessor(),
-		Typer: scheme, Creater: scheme, Defaulter: scheme, Convertor: scheme, ConvertabilityChecker: scheme,
-		UnsafeConvertor: runtime.UnsafeObjectConvertor(scheme), EquivalentResourceRegistry: registeredResources{c.EquivalentResourceRegistry},
-		Admit: c.AdmissionControl, Authorizer: c.Authorization.Authorizer, MaxRequestBodyBytes: c.MaxRequestBodyBytes,
+	replaced := *route
+	replaced.Function = func(req *restful.Request, resp *restful.Response) {
+		handler := routes.handlerOf(req.Request)
+		if handler == nil {
+			handler = route.Function
+		}
+		handler(req, resp)
 	}
+	return &replaced
 }
 
-// registeredResources keeps the installer from registering the server's resources a second time.
-type registeredResources struct {
-	runtime.EquivalentResourceMapper
+// isCommonWrite is false for a content type with a parameter, which lets tests reach upstream's handlers.
+func isCommonWrite(method, contentType string) bool {
+	if method != http.MethodPatch {
+		return (method == http.MethodPost || method == http.MethodPut) && !strings.Contains(contentType, ";")
+	}
+	switch types.PatchType(contentType) {
+	case types.StrategicMergePatchType, types.MergePatchType, types.JSONPatchType, types.ApplyYAMLPatchType:
+		return true
+	}
+	return false
 }
 
-func (registeredResources) RegisterKindFor(schema.GroupVersionResource, string, schema.GroupVersionKind) {
+func (routes *Routes) handlerOf(req *http.Request) restful.RouteFunction {
+	info, ok := request.RequestInfoFrom(req.Context())
+	if !ok {
+		return nil
+	}
+	name := schema.GroupVersionResource{Group: info.APIGroup, Version: info.APIVersion, Resource: info.Resource}
+	known, _ := routes.resources.Load(resourceID{name, info.Subresource})
+	if r, _ := known.(*resource); r != nil {
+		return r.handlers[req.Method]
+	}
+	return nil
 }
