@@ -30,6 +30,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/coalesce"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/customwrites"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/handshake"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/openapidocs"
@@ -168,6 +169,9 @@ func (s *Server) build() error {
 		return err
 	}
 	kube.Handler.GoRestfulContainer.Router(router)
+	if err := installCustomWrites(kube); err != nil {
+		return err
+	}
 	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
 		return fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}
@@ -227,7 +231,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	s.nodes.next = backend.Wrap(withSecretCipher(kube.RESTOptionsGetter, s.SecretCipher))
 	kube.RESTOptionsGetter = &s.nodes
 	crd.GenericConfig.RESTOptionsGetter = backend.Wrap(crd.GenericConfig.RESTOptionsGetter)
-	crd.ExtraConfig.CRDRESTOptionsGetter = backend.Wrap(crd.ExtraConfig.CRDRESTOptionsGetter)
+	crd.ExtraConfig.CRDRESTOptionsGetter = customwrites.WithFastCodec(backend.Wrap(crd.ExtraConfig.CRDRESTOptionsGetter))
 	front.RESTOptionsGetter = backend.Wrap(front.RESTOptionsGetter)
 	metrics.SetStorageMonitorGetter(func() ([]metrics.Monitor, error) {
 		return []metrics.Monitor{storeMonitor{s.Store}}, nil

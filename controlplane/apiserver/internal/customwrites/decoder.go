@@ -1,0 +1,162 @@
+package customwrites
+
+import (
+	"maps"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// decoder wraps one of upstream's decoders for a version of a custom resource, which prune and default what they parse.
+// They treat each top-level field separately, so a field that they once left unchanged need not be given to them again.
+type decoder struct {
+	upstream  runtime.Decoder
+	kind      schema.GroupVersionKind
+	unchanged check
+}
+
+func newDecoder(upstream runtime.Decoder, kind schema.GroupVersionKind) decoder {
+	return decoder{upstream: upstream, kind: kind, unchanged: newCheck()}
+}
+
+func (d decoder) Decode(data []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+	target, isCustom := into.(*unstructured.Unstructured)
+	if into != nil && (!isCustom || target.GroupVersionKind() != d.kind) {
+		return d.upstream.Decode(data, defaults, into)
+	}
+	content, ok := d.decodeContent(data)
+	if !ok {
+		return d.upstream.Decode(data, defaults, into)
+	}
+	if target == nil {
+		target = &unstructured.Unstructured{}
+	}
+	target.Object = content
+	return target, new(d.kind), nil
+}
+
+func (d decoder) decodeContent(data []byte) (map[string]any, bool) {
+	doc, err := parse(data)
+	if err != nil || !hasKind(doc.content, d.kind) || mayBeList(doc.content) {
+		return nil, false
+	}
+	whole := d.unchanged.keyOfText("document", data)
+	if whole.hasPassed() {
+		return doc.content, true
+	}
+	content, ok := d.decodeNewMembers(doc)
+	if ok && identical(content, doc.content) {
+		whole.recordPass(0)
+	}
+	return content, ok
+}
+
+func hasKind(content map[string]any, kind schema.GroupVersionKind) bool {
+	return content["kind"] == kind.Kind && content["apiVersion"] == kind.GroupVersion().String()
+}
+
+// mayBeList reports whether upstream's storage codec would take the content for a list.
+func mayBeList(content map[string]any) bool {
+	_, hasItems := content["items"]
+	return hasItems
+}
+
+// decodeNewMembers lets upstream decode the members that are not known to stay unchanged, and adds the others.
+func (d decoder) decodeNewMembers(doc document) (map[string]any, bool) {
+	rest := newValueEncoder()
+	defer rest.release()
+	var known []string
+	unknown := map[string]checkKey{}
+	var sets []map[string]any
+	rest.output = append(rest.output, '{')
+	for _, m := range doc.members {
+		value, isObject := doc.content[m.name].(map[string]any)
+		if isObject && !isHeaderField(m.name) {
+			key := d.unchanged.keyOfText("member", m.text)
+			if key.hasPassed() {
+				known = append(known, m.name)
+				continue
+			}
+			unknown[m.name] = key
+		}
+		if isObject && m.name == "metadata" {
+			value, sets = withoutFieldSets(value)
+			rest.output = append(rest.output, `"metadata":`...)
+			if err := rest.appendValue(value, 1); err != nil {
+				return nil, false
+			}
+		} else {
+			rest.output = append(rest.output, m.text...)
+		}
+		rest.output = append(rest.output, ',')
+	}
+	rest.output[len(rest.output)-1] = '}'
+
+	decoded := &unstructured.Unstructured{}
+	decoded.SetGroupVersionKind(d.kind)
+	if _, _, err := d.upstream.Decode(rest.output, nil, decoded); err != nil {
+		return nil, false
+	}
+	if !restoreFieldSets(decoded.Object, sets) {
+		return nil, false
+	}
+	for name, key := range unknown {
+		if identical(decoded.Object[name], doc.content[name]) {
+			key.recordPass(0)
+		}
+	}
+	for _, name := range known {
+		decoded.Object[name] = doc.content[name]
+	}
+	return decoded.Object, true
+}
+
+// withoutFieldSets returns a copy of metadata whose managed fields have empty sets, and the set that it has removed from
+// each entry, or nil. Upstream would only convert the sets to JSON and back.
+func withoutFieldSets(metadata map[string]any) (map[string]any, []map[string]any) {
+	entries, _ := metadata["managedFields"].([]any)
+	if len(entries) == 0 {
+		return metadata, nil
+	}
+	sets, emptied := make([]map[string]any, len(entries)), make([]any, len(entries))
+	for i, item := range entries {
+		emptied[i] = item
+		if entry, set := fieldSetOf(item); set != nil && hasOnlyMaps(set) {
+			entry = maps.Clone(entry)
+			entry["fieldsV1"] = map[string]any{}
+			sets[i], emptied[i] = set, entry
+		}
+	}
+	metadata = maps.Clone(metadata)
+	metadata["managedFields"] = emptied
+	return metadata, sets
+}
+
+// restoreFieldSets returns false if the decoder has dropped malformed managed fields.
+func restoreFieldSets(content map[string]any, sets []map[string]any) bool {
+	entries := managedFieldsOf(content)
+	if len(entries) != len(sets) {
+		return false
+	}
+	for i, set := range sets {
+		if set == nil {
+			continue
+		}
+		entry, _ := fieldSetOf(entries[i])
+		if entry == nil {
+			return false
+		}
+		entry["fieldsV1"] = set
+	}
+	return true
+}
+
+func hasOnlyMaps(object map[string]any) bool {
+	for _, value := range object {
+		if child, ok := value.(map[string]any); !ok || !hasOnlyMaps(child) {
+			return false
+		}
+	}
+	return true
+}
