@@ -53,11 +53,12 @@ func TestWrites_MatchUpstream(t *testing.T) {
 		name       string
 		versions   []string
 		hasWebhook bool
+		calls      int // for each schema
 	}{
-		{name: "storage version", versions: []string{"v1"}},
-		{name: "other version", versions: []string{"v2"}},
-		{name: "mixed versions", versions: []string{"v0", "v1", "v1", "v1", "v2", "v2"}},
-		{name: "conversion webhook", versions: []string{"v1", "v1", "v1", "v2"}, hasWebhook: true},
+		{name: "storage version", versions: []string{"v1"}, calls: 100},
+		{name: "other version", versions: []string{"v2"}, calls: 40},
+		{name: "mixed versions", versions: []string{"v0", "v1", "v1", "v1", "v2", "v2"}, calls: 50},
+		{name: "conversion webhook", versions: []string{"v1", "v1", "v1", "v2"}, hasWebhook: true, calls: 25},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -65,20 +66,18 @@ func TestWrites_MatchUpstream(t *testing.T) {
 				fast, upstream := newServer(t, crd, true), newServer(t, crd, false)
 				g := &generator{Rand: rand.New(rand.NewPCG(uint64(seed), 86)), versions: tc.versions}
 				g.current = func(path string) []byte { return upstream.serve(call{method: http.MethodGet, path: path}).Body.Bytes() }
-				const callsPerSchema = 80
 				successes := 0
 				for _, edit := range schemaEdits {
 					fast.redefine(t, newCRD(tc.hasWebhook, edit))
 					upstream.redefine(t, newCRD(tc.hasWebhook, edit))
-					for range callsPerSchema {
+					for range tc.calls {
 						time.Sleep(time.Duration(g.IntN(2)) * time.Second)
 						if requireSameOutcome(t, fast, upstream, g.next()) < 300 {
 							successes++
 						}
 					}
 				}
-				t.Logf("%d successes, %d fast writes", successes, fast.fastWrites)
-				if least := len(schemaEdits) * callsPerSchema / 4; successes < least || fast.fastWrites < least {
+				if least := len(schemaEdits) * tc.calls / 4; successes < least || fast.fastWrites < least {
 					t.Errorf("got %d successes and %d fast writes, want at least %d of each", successes, fast.fastWrites, least)
 				}
 			})

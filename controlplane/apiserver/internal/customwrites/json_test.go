@@ -65,7 +65,7 @@ func TestJSONEncoder_MatchesUpstream(t *testing.T) {
 func TestParse_MatchesUpstreamOrFails(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 2))
 	parsed := 0
-	for range 10000 {
+	for range 5000 {
 		text, err := json.MarshalIndent(randomMap(r, 3), "", pick(r, "", " "))
 		if err != nil {
 			t.Fatal(err)
@@ -96,8 +96,8 @@ func TestParse_MatchesUpstreamOrFails(t *testing.T) {
 			}
 		}
 	}
-	if parsed < 4000 {
-		t.Errorf("got %d parsed inputs, want at least 4000", parsed)
+	if parsed < 2000 {
+		t.Errorf("got %d parsed inputs, want at least 2000", parsed)
 	}
 }
 

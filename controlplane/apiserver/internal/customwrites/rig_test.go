@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -146,7 +145,17 @@ type outcome struct {
 	headers, observed, storage []string
 }
 
-var uids = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
+// withoutUIDs masks the random UIDs, in which the two servers differ. A regular expression would take most of the test's time.
+func withoutUIDs(text string) string {
+	const mask = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
+	masked := []byte(text)
+	for i := 0; i+len(mask) <= len(text); i++ {
+		if text[i+8] == '-' && text[i+13] == '-' && text[i+18] == '-' && text[i+23] == '-' {
+			copy(masked[i:], mask)
+		}
+	}
+	return string(masked)
+}
 
 func (s *server) serve(c call) *httptest.ResponseRecorder {
 	ctx := request.WithUser(context.Background(), &user.DefaultInfo{Name: "tester"})
@@ -161,10 +170,10 @@ func (s *server) serve(c call) *httptest.ResponseRecorder {
 func (s *server) run(c call) outcome {
 	s.observed = nil
 	w := s.serve(c)
-	o := outcome{code: w.Code, body: uids.ReplaceAllString(w.Body.String(), "UID"), observed: s.observed}
+	o := outcome{code: w.Code, body: withoutUIDs(w.Body.String()), observed: s.observed}
 	o.headers = append(slices.Sorted(slices.Values(w.Header().Values("Warning"))), w.Header().Get("Content-Type"))
 	for _, kv := range must(s.store.Range(&pb.RangeRequest{Key: []byte("/"), RangeEnd: []byte("0")})).Kvs {
-		o.storage = append(o.storage, fmt.Sprint(kv.ModRevision, " ", uids.ReplaceAllString(string(kv.Value), "UID")))
+		o.storage = append(o.storage, fmt.Sprint(kv.ModRevision, " ", withoutUIDs(string(kv.Value))))
 	}
 	return o
 }
@@ -172,7 +181,7 @@ func (s *server) run(c call) outcome {
 func (s *server) observe(what string, values ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.observed = append(s.observed, what+" "+uids.ReplaceAllString(string(must(json.Marshal(values))), "UID"))
+	s.observed = append(s.observed, what+" "+withoutUIDs(string(must(json.Marshal(values)))))
 }
 
 // ProcessEvents implements audit.Sink. It omits the responses of failures, whose lists of errors have no fixed order.
