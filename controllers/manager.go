@@ -65,6 +65,12 @@ type Config struct {
 	// with its context. A cache must not report that it has synced before it has
 	// the writes of all earlier leaders. A new factory for each term ensures that.
 	Informers informers.SharedInformerFactory
+	// Inventory spares the garbage collector and the namespace controller the requests for resources without objects. It
+	// may be nil.
+	Inventory runtime.Inventory
+	// CreatesAreFenced reports whether no API server of the cluster can commit a new object to a terminating namespace.
+	// Empty namespaces are then deleted without a delay. It may be nil.
+	CreatesAreFenced func() bool
 
 	// Signer is the key of the cluster CA and CACert its certificate in PEM, with those
 	// by which older ones certify it; they sign certificate requests. Without them requests are approved only.

@@ -181,13 +181,13 @@ var registrations = []registration{
 	{
 		name: "garbagecollector", component: "garbage-collector-controller",
 		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return garbagecollector.New(d, q, c.Metadata, c.Discovery)
+			return garbagecollector.NewWithInventory(d, q, c.Metadata, c.Discovery, c.Inventory)
 		},
 	},
 	{
 		name: "namespace", component: "namespace-controller",
 		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return namespace.New(d, q, c.Metadata, c.Discovery)
+			return namespace.NewWithInventory(d, q, c.Metadata, c.Discovery, c.Inventory, c.CreatesAreFenced)
 		},
 	},
 	{name: "persistentvolume", component: "persistentvolume-controller", build: plain(persistentvolume.New)},

@@ -37,8 +37,14 @@ type controller struct {
 
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue, client metadata.Interface, disco discovery.DiscoveryInterface) (runtime.Controller, error) {
+	return NewWithInventory(d, q, client, disco, nil)
+}
+
+// NewWithInventory builds a controller that watches a resource only once it has an object. inventory may be nil.
+func NewWithInventory(d runtime.Deps, q runtime.Queue, client metadata.Interface, disco discovery.DiscoveryInterface, inventory runtime.Inventory) (runtime.Controller, error) {
 	c := &controller{client: client, graph: newGraph(), queue: q, log: d.Log}
 	c.monitors = newMonitors(client, disco, c.graph, c.enqueue, d.Log)
+	c.monitors.inventory = inventory
 	c.monitors.warm, _ = d.Informers.(warmInformers)
 	return runtime.Controller{
 		Workers:    20,
@@ -70,6 +76,8 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	switch {
 	case !ok:
 		return 0, nil
+	case c.monitors.awaitsWatch(o) || !c.monitors.synced(syncTimeout): // In this order, because the watch may just have started.
+		return poll, nil
 	case (orphan || o.foreground) && !c.monitors.synced(finalizerSyncTimeout):
 		return time.Second, nil
 	case orphan:

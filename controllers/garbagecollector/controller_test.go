@@ -58,8 +58,9 @@ func blocking(r metav1.OwnerReference) metav1.OwnerReference {
 }
 
 type world struct {
-	client *fake.FakeMetadataClient
-	disco  *discoveryfake.FakeDiscovery
+	client    *fake.FakeMetadataClient
+	disco     *discoveryfake.FakeDiscovery
+	inventory runtime.Inventory // may be nil
 }
 
 func verbs() metav1.Verbs { return metav1.Verbs{"delete", "list", "watch", "get", "patch"} }
@@ -103,7 +104,7 @@ func (w *world) run(t *testing.T, lists []*metav1.APIResourceList) {
 	t.Helper()
 	g := runtime.NewGroup(runtime.Options{Log: slog.New(slog.DiscardHandler)})
 	g.Add("garbagecollector", func(q runtime.Queue) (runtime.Controller, error) {
-		return New(runtime.Deps{Log: slog.New(slog.DiscardHandler), Clock: clock.RealClock{}}, q, w.client, w.disco)
+		return NewWithInventory(runtime.Deps{Log: slog.New(slog.DiscardHandler), Clock: clock.RealClock{}}, q, w.client, w.disco, w.inventory)
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

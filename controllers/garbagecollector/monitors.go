@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/metadata/metadatainformer"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
@@ -40,7 +41,8 @@ type warmInformers interface {
 type monitors struct {
 	client    metadata.Interface
 	discovery discovery.DiscoveryInterface
-	warm      warmInformers // may be nil
+	warm      warmInformers     // may be nil
+	inventory runtime.Inventory // may be nil
 	graph     *graph
 	enqueue   func([]job)
 	log       *slog.Logger
@@ -50,6 +52,8 @@ type monitors struct {
 	mu    sync.Mutex
 	kinds kinds
 	all   map[schema.GroupVersionResource]*monitor
+	// postponed has the resources that are not in all because they have no objects.
+	postponed map[schema.GroupVersionResource]*postponedWatch
 }
 
 type monitor struct {
@@ -63,8 +67,9 @@ type monitor struct {
 func newMonitors(c metadata.Interface, d discovery.DiscoveryInterface, g *graph, enqueue func([]job), log *slog.Logger) *monitors {
 	return &monitors{
 		client: c, discovery: d, graph: g, enqueue: enqueue, log: log,
-		wake: make(chan struct{}, 1),
-		all:  map[schema.GroupVersionResource]*monitor{},
+		wake:      make(chan struct{}, 1),
+		all:       map[schema.GroupVersionResource]*monitor{},
+		postponed: map[schema.GroupVersionResource]*postponedWatch{},
 	}
 }
 
@@ -128,9 +133,14 @@ func (m *monitors) follow(ctx context.Context) error {
 	m.kinds = k
 	for name, r := range k.watched {
 		if m.all[name] == nil {
-			if err := m.start(ctx, r); err != nil {
+			if err := m.startOrPostpone(ctx, r); err != nil {
 				return err
 			}
+		}
+	}
+	for name := range m.postponed {
+		if _, ok := k.watched[name]; !ok {
+			m.stopWaiting(name)
 		}
 	}
 	for name, mon := range m.all {
@@ -208,6 +218,7 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 		cancel()
 		return fmt.Errorf("add an event handler for %s: %w", r.name, err)
 	}
+	m.stopWaiting(r.name)
 	m.all[r.name] = &monitor{synced: registration.HasSynced, cancel: cancel, started: time.Now()}
 	context.AfterFunc(ctx, func() { _ = informer.RemoveEventHandler(registration) }) // It fails only for another informer's registration.
 	return nil

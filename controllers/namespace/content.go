@@ -23,6 +23,7 @@ import (
 type content struct {
 	client    metadata.Interface
 	discovery discovery.DiscoveryInterface
+	inventory runtime.Inventory // may be nil
 
 	mu     sync.Mutex
 	at     time.Time
@@ -89,6 +90,7 @@ func (c *content) clear(ctx context.Context, namespace string, fresh bool, now t
 		// Pods must be deleted first even if discovery of the core group failed (CVE-2024-7598).
 		all = append(all, resource{GroupVersionResource: podResource})
 	}
+	all = c.withoutUnused(ctx, namespace, all)
 	var mu sync.Mutex
 	visit := func(r resource) {
 		left, err := c.clearResource(ctx, namespace, r)
@@ -111,6 +113,20 @@ func (c *content) clear(ctx context.Context, namespace string, fresh bool, now t
 	}
 	runtime.Parallel(len(all), 8, func(i int) { visit(all[i]) })
 	return f
+}
+
+// withoutUnused omits the resources that are known to have no objects in the namespace.
+func (c *content) withoutUnused(ctx context.Context, namespace string, all []resource) []resource {
+	if c.inventory == nil {
+		return all
+	}
+	used, err := c.inventory.UsedIn(ctx, namespace)
+	if err != nil {
+		return all // The lists report what is wrong.
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(r resource) bool {
+		return !used.Has(r.GroupResource()) && c.inventory.Covers(r.GroupVersionResource)
+	})
 }
 
 func (f *findings) count(r resource, left []metav1.PartialObjectMetadata, now time.Time) {

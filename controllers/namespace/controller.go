@@ -19,31 +19,48 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
-// deletionDelay is the time between the deletion of a namespace and that of its content;
-// upstream's value. In that time every API server learns to refuse new objects in the
-// namespace, and a client that deletes a whole manifest still finds the objects that it names.
-const deletionDelay = 5 * time.Second
-
 type controller struct {
-	client     kubernetes.Interface
-	namespaces corelisters.NamespaceLister
-	content    *content
-	clock      clock.PassiveClock
+	client           kubernetes.Interface
+	namespaces       corelisters.NamespaceLister
+	content          *content
+	clock            clock.PassiveClock
+	delays           *delays
+	createsAreFenced func() bool // may be nil
 }
 
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue, client metadata.Interface, disco discovery.DiscoveryInterface) (runtime.Controller, error) {
+	return NewWithInventory(d, q, client, disco, nil, nil)
+}
+
+// NewWithInventory builds a controller that skips resources without objects. It deletes an empty namespace without a delay
+// while createsAreFenced reports that no API server can commit a new object to a terminating namespace. Both may be nil.
+func NewWithInventory(
+	d runtime.Deps, q runtime.Queue, client metadata.Interface, disco discovery.DiscoveryInterface,
+	inventory runtime.Inventory, createsAreFenced func() bool,
+) (runtime.Controller, error) {
 	namespaces := d.Informers.Core().V1().Namespaces()
 	c := &controller{
-		client: d.Client, namespaces: namespaces.Lister(), clock: d.Clock,
-		content: &content{client: client, discovery: disco},
+		client: d.Client, namespaces: namespaces.Lister(), clock: d.Clock, createsAreFenced: createsAreFenced,
+		content: &content{client: client, discovery: disco, inventory: inventory},
+		delays:  &delays{clock: d.Clock, byName: map[string]delayStart{}},
+	}
+	queueIfDeleted := func(ns *corev1.Namespace) {
+		if ns.DeletionTimestamp != nil {
+			q.Add(ns.Name)
+		}
 	}
 	return runtime.Controller{
 		Workers: 10,
-		Sources: []runtime.Source{runtime.Each(namespaces.Informer(), func(ns *corev1.Namespace) {
-			if ns.DeletionTimestamp != nil {
-				q.AddAfter(ns.Name, deletionDelay)
-			}
+		Sources: []runtime.Source{runtime.On(namespaces.Informer(), runtime.Handlers[*corev1.Namespace]{
+			Add: queueIfDeleted, Delete: queueIfDeleted,
+			Update: func(old, ns *corev1.Namespace) {
+				if old.DeletionTimestamp == nil {
+					queueIfDeleted(ns)
+				} else { // The controller's own conditions must not defeat the backoff after an error.
+					q.AddAfter(ns.Name, deletionDelay)
+				}
+			},
 		})},
 		Reconcile: c.reconcile,
 		Explain:   c.explain,
@@ -53,11 +70,15 @@ func New(d runtime.Deps, q runtime.Queue, client metadata.Interface, disco disco
 func (c *controller) reconcile(ctx context.Context, name string) (time.Duration, error) {
 	// Not from the cache: it may still show a deleted namespace when a new one has its name.
 	ns, err := c.client.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		return 0, ignoreGone(err, "read namespace %s", name)
+	if err != nil && !apierrors.IsNotFound(err) {
+		return 0, fmt.Errorf("read namespace %s: %w", name, err)
 	}
-	if ns.DeletionTimestamp == nil || !slices.Contains(ns.Spec.Finalizers, corev1.FinalizerKubernetes) {
+	if err != nil || ns.DeletionTimestamp == nil || !slices.Contains(ns.Spec.Finalizers, corev1.FinalizerKubernetes) {
+		c.delays.forget(name)
 		return 0, nil
+	}
+	if wait := c.delays.remaining(ns); wait > 0 && !c.maySkipDelay(ctx, name) {
+		return wait, nil
 	}
 	if ns.Status.Phase != corev1.NamespaceTerminating {
 		ns = ns.DeepCopy()

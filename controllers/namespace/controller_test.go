@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func terminatingNamespace(name string) *corev1.Namespace {
@@ -30,11 +31,29 @@ func (q *delayRecordingQueue) Add(string)                         { q.delay.Stor
 func (q *delayRecordingQueue) AddAfter(_ string, d time.Duration) { q.delay.Store(int64(d)) }
 
 func TestDeletion_StartsAfterFiveSeconds(t *testing.T) {
-	c, q := runtimetest.New(t, terminatingNamespace("shop")), &delayRecordingQueue{}
-	c.Run(t, map[string]runtime.Builder{"namespace": func(runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, nil, nil) }})
-	if got := time.Duration(q.delay.Load()); got != 5*time.Second {
-		t.Errorf("got a delay of %v, want 5s", got)
+	c := runtimetest.New(t, terminatingNamespace("shop"))
+	c.Clock = runtimetest.NewClock(time.Now())
+	ctl, err := New(c.Deps(), &delayRecordingQueue{}, nil, nil)
+	if err != nil {
+		t.Fatal(err)
 	}
+	if got, err := ctl.Reconcile(t.Context(), "shop"); err != nil || got != 5*time.Second {
+		t.Errorf("got a delay of %v and the error %v, want 5s", got, err)
+	}
+}
+
+func TestDeletion_IsQueuedAtOnceAndLaterChangesWithADelay(t *testing.T) {
+	ns := terminatingNamespace("shop")
+	c, q := runtimetest.New(t, ns), &delayRecordingQueue{}
+	c.Run(t, map[string]runtime.Builder{"namespace": func(runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, nil, nil) }})
+	if got := q.delay.Load(); got != -1 {
+		t.Errorf("got a delay of %v, want none", time.Duration(got))
+	}
+	ns.Status.Conditions = []corev1.NamespaceCondition{{Type: corev1.NamespaceContentRemaining}}
+	if _, err := c.CoreV1().Namespaces().UpdateStatus(t.Context(), ns, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	poll.UntilEqual(t, runtimetest.Timeout, "the delay after a new condition", int64(5*time.Second), q.delay.Load)
 }
 
 func TestDeletion_KeepsRecreatedNamespaceWithSameName(t *testing.T) {

@@ -72,7 +72,7 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	kubelog.RedirectToDefault()
-	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, MayBeSlow: s.MayBeSlow, Schemes: schemes})
+	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, MayBeSlow: s.MayBeSlow, Schemes: schemes, FenceCreates: s.fencesCreates()})
 	if err != nil {
 		return nil, err
 	}

@@ -86,6 +86,8 @@ func (r *Runner) newControllerManager(factory informers.SharedInformerFactory, m
 		NodeMonitorGracePeriod: time.Duration(r.Config.NodeMonitorGracePeriod),
 		NodeLiveness:           r.NodeLiveness,
 		TokenFor:               api.ControllerTokens(),
+		Inventory:              api.Inventory(),
+		CreatesAreFenced:       func() bool { return api.FencesCreates() && allRun(r.Version, r.Raft.Members()) },
 		LoadBalancer:           balancer,
 		Features:               features,
 		Disabled:               futureResources(api.FutureResources()).disabledControllers(),

@@ -44,6 +44,7 @@ type Runner struct {
 	Profiles *profile.Config // scheduler profiles
 	PKI      pki.Dir
 	Raft     Raft
+	Version  string // what this peer announces as its raftfsm.Member.Version
 	API      *localapi.Handle
 	Metrics  *Metrics
 	// Ledger records the client certificates that the CSR controller signs.

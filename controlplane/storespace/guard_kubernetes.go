@@ -61,7 +61,7 @@ func (p kubernetesProposer) admit(ctx context.Context, r *pb.InternalRaftRequest
 // conflicts reports whether an optimistic write expects another revision than the stored one. It will store nothing,
 // and its client relies on the answer AlreadyExists, NotFound or Conflict.
 func conflicts(s *store.Store, txn *pb.TxnRequest) bool {
-	if len(txn.GetCompare()) != 1 {
+	if len(txn.GetCompare()) == 0 { // The first comparison is that of the written key.
 		return false
 	}
 	expected, stored := txn.Compare[0].GetModRevision(), storedVersion(s, txn.Compare[0].Key)

@@ -132,7 +132,10 @@ func TestGuard_ExistingObjectIsAConflict(t *testing.T) {
 	p := newTestPeer(520)
 	must(t, p.Memory.Store.Apply(putOfSize("key", 100)).Err)
 	must(t, p.send(t, "admin create pods", &pb.InternalRaftRequest{Txn: &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: []byte("key"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{}}},
+		Compare: []*pb.Compare{
+			{Key: []byte("key"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{}},
+			{Key: []byte("namespace"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{}},
+		},
 		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: putOfSize("key", 5000).Put}}},
 	}}))
 	if got := storedVersion(p.Memory.Store, []byte("key")).ValueLen(); got != 100 {

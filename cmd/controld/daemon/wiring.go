@@ -187,7 +187,7 @@ func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *pow
 	members := nodepower.Membership{Raft: p.local.Raft}
 	collector := heartbeats.NewCollector(p.local, p.heartbeats)
 	return &leader.Runner{
-		Config: p.local.Config, Identity: p.local.Identity, Profiles: o.profiles, PKI: p.local.PKI, Raft: p.local.Raft, API: p.api, Metrics: o.termMetrics,
+		Config: p.local.Config, Identity: p.local.Identity, Profiles: o.profiles, PKI: p.local.PKI, Raft: p.local.Raft, Version: p.local.Version, API: p.api, Metrics: o.termMetrics,
 		CAChanged: p.certs.CAChanged, CheckLeader: p.local.Readiness.CheckLeader, Paused: sitePower.Paused, Fatal: p.fatal, Log: p.local.Log,
 		NodeLiveness: &controllers.NodeLiveness{LastHeartbeat: collector.LastHeartbeat, Refresh: collector.Refresh, MayBeRunning: reachability.MayBeRunning},
 		FeatureControllers: func() ([]controllers.FeatureController, error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -73,6 +74,9 @@ type Options struct {
 	MayBeSlow func() bool
 	// Schemes convert the objects of lists to the versions of the API.
 	Schemes []*runtime.Scheme
+	// FenceCreates makes the creation of an object fail unless its namespace exists and is not terminating when the write
+	// commits. The storage of namespaces must come from Wrap.
+	FenceCreates bool
 }
 
 // Backend serves the Kubernetes API's storage from a Store. It is safe for
@@ -87,6 +91,8 @@ type Backend struct {
 	budget           *objects.Budget
 	schemes          []*runtime.Scheme
 	keyPrefixes      sync.Map // schema.GroupResource to string
+	fenceCreates     bool
+	namespaces       atomic.Pointer[namespaceStorage]
 }
 
 // New makes a Backend. It starts nothing; Run does the periodic work.
@@ -112,6 +118,7 @@ func New(o Options) (*Backend, error) {
 		progressInterval: o.ProgressInterval,
 		budget:           objects.NewBudget(cacheBytes(), keptFor),
 		schemes:          o.Schemes,
+		fenceCreates:     o.FenceCreates,
 	}
 	b.leader = newLeaderWatch(o.Proposer, o.LeaderTimeout)
 	b.leader.mayBePartitioned, b.leader.mayBeSlow = o.MayBePartitioned, o.MayBeSlow

@@ -74,8 +74,13 @@ func (d *direct) Count(ctx context.Context, prefix string, _ kubernetes.CountOpt
 }
 
 func (d *direct) OptimisticPut(ctx context.Context, key string, value []byte, rev int64, o kubernetes.PutOptions) (kubernetes.PutResponse, error) {
-	k := []byte(key)
-	resp, err := d.optimistic(ctx, k, rev, o.GetOnFailure, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
+	return d.put(ctx, value, []*pb.Compare{unchangedSince([]byte(key), rev)}, o)
+}
+
+// put writes the key of the first condition, if all conditions hold.
+func (d *direct) put(ctx context.Context, value []byte, conditions []*pb.Compare, o kubernetes.PutOptions) (kubernetes.PutResponse, error) {
+	k := conditions[0].Key
+	resp, err := d.optimistic(ctx, k, conditions, o.GetOnFailure, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
 		RequestPut: &pb.PutRequest{Key: k, Value: value, Lease: int64(o.LeaseID)},
 	}})
 	if err != nil {
@@ -86,7 +91,7 @@ func (d *direct) OptimisticPut(ctx context.Context, key string, value []byte, re
 
 func (d *direct) OptimisticDelete(ctx context.Context, key string, rev int64, o kubernetes.DeleteOptions) (kubernetes.DeleteResponse, error) {
 	k := []byte(key)
-	resp, err := d.optimistic(ctx, k, rev, o.GetOnFailure, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
+	resp, err := d.optimistic(ctx, k, []*pb.Compare{unchangedSince(k, rev)}, o.GetOnFailure, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
 		RequestDeleteRange: &pb.DeleteRangeRequest{Key: k},
 	}})
 	if err != nil {
@@ -103,17 +108,14 @@ type outcome struct {
 	current  *mvccpb.KeyValue
 }
 
-// optimistic does op if key was last changed at rev (0: if there is no key).
-func (d *direct) optimistic(ctx context.Context, key []byte, rev int64, get bool, op *pb.RequestOp) (outcome, error) {
-	txn := &pb.TxnRequest{
-		Compare: []*pb.Compare{{
-			Key:         key,
-			Target:      pb.Compare_MOD,
-			Result:      pb.Compare_EQUAL,
-			TargetUnion: &pb.Compare_ModRevision{ModRevision: rev},
-		}},
-		Success: []*pb.RequestOp{op},
-	}
+// unchangedSince holds if key was last changed at rev (0: if there is no key).
+func unchangedSince(key []byte, rev int64) *pb.Compare {
+	return &pb.Compare{Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: rev}}
+}
+
+// optimistic does op on key if all conditions hold.
+func (d *direct) optimistic(ctx context.Context, key []byte, conditions []*pb.Compare, get bool, op *pb.RequestOp) (outcome, error) {
+	txn := &pb.TxnRequest{Compare: conditions, Success: []*pb.RequestOp{op}}
 	if get {
 		txn.Failure = []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}}
 	}

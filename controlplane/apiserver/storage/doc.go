@@ -18,6 +18,11 @@
 // wait for the proposer's read index. A read at a revision that the local store
 // already holds is answered from it at once, since history does not change.
 //
+// # Namespaces
+//
+// With Options.FenceCreates, the transaction that creates an object also compares the revision of its namespace. No object
+// is therefore created after the write that marks the namespace as terminating.
+//
 // # Errors
 //
 // The KV, Watch and Lease interfaces give the values that etcd's client gives

@@ -60,7 +60,7 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 		triggers kstorage.IndexerFuncs,
 		_ *cache.Indexers,
 	) (kstorage.Interface, factory.DestroyFunc, error) {
-		b.keyPrefixes.Store(c.GroupResource, path.Join("/", c.Prefix, prefix))
+		b.keyPrefixes.LoadOrStore(c.GroupResource, path.Join("/", c.Prefix, prefix)) // A CRD must not hide a built-in resource.
 		raw, destroy, err := b.Storage(c, newFunc, newListFunc, prefix)
 		if err != nil || !withCache {
 			return raw, destroy, err
@@ -74,6 +74,9 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 		if err != nil {
 			destroy()
 			return nil, nil, err
+		}
+		if c.GroupResource == namespacesResource {
+			b.namespaces.Store(&namespaceStorage{storage: front, newObject: newFunc, rootPrefix: c.Prefix, resourcePrefix: prefix})
 		}
 		return front, func() {
 			front.Stop()
@@ -127,6 +130,9 @@ func transformerOf(c *storagebackend.ConfigForResource) value.Transformer {
 func (b *Backend) Storage(c *storagebackend.ConfigForResource, newFunc, newListFunc func() runtime.Object, prefix string) (kstorage.Interface, factory.DestroyFunc, error) {
 	client, closeClient := b.Client()
 	client.KV = etcd3.NewETCDLatencyTracker(client.KV)
+	if b.fenceCreates {
+		client.Kubernetes = fencedClient{direct: &direct{b: b, kv: &kvClient{b: b}}, resource: c.GroupResource, keyPrefix: path.Join("/", c.Prefix, prefix) + "/"}
+	}
 
 	transformer := transformerOf(c)
 	versioner := kstorage.APIObjectVersioner{}
