@@ -329,6 +329,9 @@ func (s *Server) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("prepare the API server: %w", err)
 	}
+	if err := s.replaceCRDOpenAPI(); err != nil {
+		return fmt.Errorf("serve the OpenAPI documents of CRDs: %w", err)
+	}
 	s.generic.OpenAPIV3Config.Definitions = nil // This cache takes 6 MiB, and everything that reads it has been built.
 	// The backend outlives the server's requests.
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))

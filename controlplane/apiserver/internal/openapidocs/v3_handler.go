@@ -26,11 +26,20 @@ type v3Handler struct {
 }
 
 func newV3Handler(urlPath string, d *document) *v3Handler {
-	hash := strings.Trim(d.etag, `"`)
+	return newLazyV3Handler(urlPath, strings.Trim(d.etag, `"`), func() (*document, error) { return d, nil })
+}
+
+// newLazyV3Handler calls load for each request, so load must keep its result.
+func newLazyV3Handler(urlPath, hash string, load func() (*document, error)) *v3Handler {
 	return &v3Handler{
-		hash: hash, url: urlPath + "?hash=" + hash,
-		json:     func() (*document, error) { return d, nil },
-		protobuf: sync.OnceValues(func() (*document, error) { return toProtobuf(d) }),
+		hash: hash, url: urlPath + "?hash=" + hash, json: load,
+		protobuf: sync.OnceValues(func() (*document, error) {
+			d, err := load()
+			if err != nil {
+				return nil, err
+			}
+			return toProtobuf(d)
+		}),
 	}
 }
 
