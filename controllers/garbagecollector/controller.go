@@ -64,7 +64,7 @@ func (c *controller) enqueue(jobs []job) {
 }
 
 func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, error) {
-	for !c.monitors.synced(syncTimeout) { // Requeueing instead would cycle through every queued object at each poll.
+	for !c.monitors.synced(syncTimeout, false) { // Requeueing instead would cycle through every queued object at each poll.
 		select {
 		case <-ctx.Done():
 			return poll, nil
@@ -76,9 +76,9 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	switch {
 	case !ok:
 		return 0, nil
-	case c.monitors.awaitsWatch(o) || !c.monitors.synced(syncTimeout): // In this order, because the watch may just have started.
+	case c.monitors.awaitsWatch(o):
 		return poll, nil
-	case (orphan || o.foreground) && !c.monitors.synced(finalizerSyncTimeout):
+	case (orphan || o.foreground) && !c.monitors.synced(finalizerSyncTimeout, true):
 		return time.Second, nil
 	case orphan:
 		return 0, c.orphan(ctx, o)

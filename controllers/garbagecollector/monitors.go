@@ -62,6 +62,9 @@ type monitor struct {
 	cancel  context.CancelFunc
 	started time.Time
 	warned  bool
+	kind    string
+	// wasPostponed marks a monitor that started for the first object of its resource. It delays only the related objects.
+	wasPostponed bool
 }
 
 func newMonitors(c metadata.Interface, d discovery.DiscoveryInterface, g *graph, enqueue func([]job), log *slog.Logger) *monitors {
@@ -218,8 +221,8 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 		cancel()
 		return fmt.Errorf("add an event handler for %s: %w", r.name, err)
 	}
+	m.all[r.name] = &monitor{synced: registration.HasSynced, cancel: cancel, started: time.Now(), kind: r.kind.Kind, wasPostponed: m.postponed[r.name] != nil}
 	m.stopWaiting(r.name)
-	m.all[r.name] = &monitor{synced: registration.HasSynced, cancel: cancel, started: time.Now()}
 	context.AfterFunc(ctx, func() { _ = informer.RemoveEventHandler(registration) }) // It fails only for another informer's registration.
 	return nil
 }
@@ -245,14 +248,14 @@ func observed(meta metav1.Object, r *resource) object {
 
 // synced reports whether every resource has been listed, or has failed to be for
 // longer than timeout.
-func (m *monitors) synced(timeout time.Duration) bool {
+func (m *monitors) synced(timeout time.Duration, includePostponed bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.all) == 0 {
 		return false
 	}
 	for name, mon := range m.all {
-		if mon.synced() {
+		if mon.synced() || mon.wasPostponed && !includePostponed {
 			continue
 		}
 		if time.Since(mon.started) < timeout {

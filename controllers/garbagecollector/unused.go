@@ -3,6 +3,7 @@ package garbagecollector
 import (
 	"context"
 	"slices"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -47,14 +48,21 @@ func (m *monitors) stopWaiting(name schema.GroupVersionResource) {
 	}
 }
 
-// awaitsWatch reports whether a resource that matters to o has got its first object, and its watch has not started yet. The
+// awaitsWatch reports whether a resource that matters to o has got its first object, and has not been listed yet. The
 // deletion of an unwatched owner would go unnoticed, and the finalizers of o must wait for dependents of any resource.
 func (m *monitors) awaitsWatch(o object) bool {
+	matters := func(kind string) bool {
+		return o.orphan || o.foreground || slices.ContainsFunc(o.owners, func(ref metav1.OwnerReference) bool { return ref.Kind == kind })
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, p := range m.postponed {
-		matters := o.orphan || o.foreground || slices.ContainsFunc(o.owners, func(ref metav1.OwnerReference) bool { return ref.Kind == p.kind })
-		if matters && !m.inventory.IsUnused(name) {
+		if matters(p.kind) && !m.inventory.IsUnused(name) {
+			return true
+		}
+	}
+	for _, mon := range m.all {
+		if mon.wasPostponed && matters(mon.kind) && !mon.synced() && time.Since(mon.started) < syncTimeout {
 			return true
 		}
 	}

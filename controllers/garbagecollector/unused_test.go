@@ -8,8 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
@@ -107,6 +110,29 @@ func TestUnusedResource_OwnerIsDeletedBeforeItsWatchStarts(t *testing.T) {
 		close(inventory.wake)
 		if time.Sleep(time.Second); w.names(t, pods) != "top" {
 			t.Errorf("got the pods %q, want the dependent collected", w.names(t, pods))
+		}
+	})
+}
+
+func TestUnusedResource_FailingFirstListDelaysOnlyRelatedObjects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		handlers := utilruntime.ErrorHandlers // The default handlers pace themselves by the real clock.
+		utilruntime.ErrorHandlers = nil
+		t.Cleanup(func() { utilruntime.ErrorHandlers = handlers })
+		w, inventory := startWithUnusedWidgets(t)
+		w.client.PrependReactor("list", "widgets", func(clienttesting.Action) (bool, apiruntime.Object, error) {
+			return true, nil, apierrors.NewServiceUnavailable("the conversion webhook is down")
+		})
+		inventory.used.Store(true)
+		close(inventory.wake)
+		synctest.Wait()
+		must(t, w.client.Tracker().Add(pod("unrelated", owner("Pod", "gone"))))
+		must(t, w.client.Tracker().Add(pod("related", owner("Widget", "gone"))))
+		if time.Sleep(time.Second); w.names(t, pods) != "related top" {
+			t.Errorf("got the pods %q, want only the unrelated one collected", w.names(t, pods))
+		}
+		if time.Sleep(syncTimeout); w.names(t, pods) != "top" {
+			t.Errorf("got the pods %q after the timeout, want both collected", w.names(t, pods))
 		}
 	})
 }
