@@ -89,7 +89,7 @@ func TestInventory_FollowsTheObjectsOfACustomResource(t *testing.T) {
 		inventory.AwaitUse(ctx, crates)
 	}()
 	requireNoError(t, cs.RESTClient().Patch(types.ApplyYAMLPatchType).AbsPath("/apis/inventory.example.com/v1/namespaces/inventory-2/crates/one").
-		Param("fieldManager", "test").Body([]byte(`{"apiVersion":"inventory.example.com/v1","kind":"Crate"}`)).Do(ctx).Error())
+		Param("fieldManager", "test").Body([]byte(`{"apiVersion":"inventory.example.com/v1","kind":"Crate","metadata":{"name":"one"}}`)).Do(ctx).Error())
 	_, err := cs.CoreV1().Endpoints("inventory-2").Create(ctx, &corev1.Endpoints{Name: "one"}, metav1.CreateOptions{}) //nolint:staticcheck // Its keys lie below those of Services.
 	requireNoError(t, err)
 	if <-used; ctx.Err() != nil || inventory.IsUnused(crates) {
