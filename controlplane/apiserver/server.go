@@ -30,6 +30,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/coalesce"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/crdcodec"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/customwrites"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/handshake"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodestream"
@@ -230,7 +231,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 
 	s.nodes.next = backend.Wrap(withSecretCipher(kube.RESTOptionsGetter, s.SecretCipher))
 	kube.RESTOptionsGetter = &s.nodes
-	crd.GenericConfig.RESTOptionsGetter = backend.Wrap(crd.GenericConfig.RESTOptionsGetter)
+	crd.GenericConfig.RESTOptionsGetter = crdcodec.Wrap(backend.Wrap(crd.GenericConfig.RESTOptionsGetter))
 	crd.ExtraConfig.CRDRESTOptionsGetter = customwrites.WithFastCodec(backend.Wrap(crd.ExtraConfig.CRDRESTOptionsGetter))
 	front.RESTOptionsGetter = backend.Wrap(front.RESTOptionsGetter)
 	metrics.SetStorageMonitorGetter(func() ([]metrics.Monitor, error) {
