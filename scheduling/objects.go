@@ -27,6 +27,8 @@ import (
 
 // objects are what the decisions need beside nodes and pods, from shared caches.
 type objects struct {
+	storageSubscriptions // notified by watch
+
 	claims       corelisters.PersistentVolumeClaimLister
 	volumes      corelisters.PersistentVolumeLister
 	classes      storagelisters.StorageClassLister

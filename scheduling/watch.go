@@ -77,6 +77,7 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 			}
 		},
 	}))
+	err = errors.Join(err, add(core.PersistentVolumeClaims().Informer(), s.objects.storageHandler()), add(core.PersistentVolumes().Informer(), s.objects.storageHandler()))
 	for _, i := range []cache.SharedIndexInformer{core.PersistentVolumeClaims().Informer(), core.PersistentVolumes().Informer(), st.StorageClasses().Informer(),
 		st.CSINodes().Informer(), st.CSIDrivers().Informer(), st.CSIStorageCapacities().Informer(), st.VolumeAttachments().Informer()} {
 		err = errors.Join(err, add(i, cache.ResourceEventHandlerFuncs{

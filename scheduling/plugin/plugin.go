@@ -103,6 +103,9 @@ type Objects interface {
 	Claim(namespace, name string) *corev1.PersistentVolumeClaim
 	Volume(name string) *corev1.PersistentVolume
 	Volumes() []*corev1.PersistentVolume
+	// SubscribeStorage signals on changed after Claim or Volume has begun to return something else for one of the keys,
+	// until cancel is called. A key is a PV's name, or a PVC's namespace/name, which includes the PVs that refer to it.
+	SubscribeStorage(keys ...string) (changed <-chan struct{}, cancel func())
 	StorageClass(name string) *storagev1.StorageClass
 	CSINode(name string) *storagev1.CSINode
 	CSIDriver(name string) *storagev1.CSIDriver

@@ -205,6 +205,11 @@ func (o *Objects) ServiceSelectors(p *corev1.Pod) []labels.Selector {
 	return o.ServicesOf(p)
 }
 
+// SubscribeStorage never signals.
+func (*Objects) SubscribeStorage(...string) (changed <-chan struct{}, cancel func()) {
+	return nil, func() {}
+}
+
 // Held is what reservations hold.
 func (o *Objects) Held() *plugin.Assumed {
 	if o.Assumed == nil {

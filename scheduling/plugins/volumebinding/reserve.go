@@ -10,7 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/component-helpers/storage/volume"
 
@@ -70,9 +69,6 @@ func (r *reservation) Release() {
 // Undo does nothing: volumes that are bound stay so.
 func (*reservation) Undo(context.Context, kubernetes.Interface) error { return nil }
 
-// looks is how often a claim is looked at, in memory, until it is bound: after 5 ms, in the end each 200.
-var looks = wait.Backoff{Duration: 5 * time.Millisecond, Factor: 1.5, Steps: 9}
-
 // Commit binds the volumes, asks for those that are to be provisioned, and waits
 // until all claims are bound.
 func (r *reservation) Commit(ctx context.Context, client kubernetes.Interface) error {
@@ -88,45 +84,68 @@ func (r *reservation) Commit(ctx context.Context, client kubernetes.Interface) e
 			return err
 		}
 	}
-	last, asked := "", map[types.UID]bool{}
+	return r.awaitBinding(ctx, written)
+}
+
+// awaitBinding checks the claims again after each change of one of them or of its volume.
+func (r *reservation) awaitBinding(ctx context.Context, written []string) error {
+	var keys []string
+	for _, g := range r.found {
+		keys = append(keys, g.claim.Namespace+"/"+g.claim.Name)
+		if g.volume != nil {
+			keys = append(keys, g.volume.Name)
+		}
+	}
+	changed, unsubscribe := r.objects.SubscribeStorage(keys...)
+	defer unsubscribe()
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	err := looks.DelayFunc().Until(ctx, true, true, func(context.Context) (bool, error) {
-		for i, g := range r.found {
-			c := r.objects.Claim(g.claim.Namespace, g.claim.Name)
-			switch {
-			case c == nil || c.UID != g.claim.UID:
-				return false, fmt.Errorf("persistentvolumeclaim %s/%s is gone", g.claim.Namespace, g.claim.Name)
-			case isBound(c):
-				pv := r.objects.Volume(c.Spec.VolumeName)
-				if pv == nil {
-					break // the cache will show it
-				}
-				if volume.CheckNodeAffinity(pv, r.labels) != nil {
-					// A copy is made where its source is, whatever node was selected.
-					return false, fmt.Errorf("persistentvolume %s of persistentvolumeclaim %s/%s cannot be reached from node %s", pv.Name, c.Namespace, c.Name, r.node)
-				}
-				continue
-			case g.volume != nil:
-				pv := r.objects.Volume(g.volume.Name)
-				if pv == nil || reached(pv.ResourceVersion, written[i]) && (pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != c.UID) {
-					return false, fmt.Errorf("persistentvolume %s is no longer bound to persistentvolumeclaim %s/%s", g.volume.Name, c.Namespace, c.Name)
-				}
-			case c.Annotations[volume.AnnSelectedNode] == r.node:
-				asked[c.UID] = true
-			case asked[c.UID] || reached(c.ResourceVersion, written[i]):
-				// The provisioner takes it off again when the node has no room.
-				return false, fmt.Errorf("provisioning for persistentvolumeclaim %s/%s failed on node %s", c.Namespace, c.Name, r.node)
-			}
-			last = c.Namespace + "/" + c.Name
-			return false, nil
+	asked := map[types.UID]bool{}
+	for {
+		unbound, err := r.firstUnboundClaim(written, asked)
+		if unbound == "" || err != nil {
+			return err
 		}
-		return true, nil
-	})
-	if wait.Interrupted(err) {
-		return fmt.Errorf("persistentvolumeclaim %s is not bound yet after %v", last, r.timeout)
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("persistentvolumeclaim %s is not bound yet after %v", unbound, r.timeout)
+		}
 	}
-	return err
+}
+
+// firstUnboundClaim returns a claim's namespace/name, or "" if all are bound. It records in asked the claims that the cache
+// has shown with the selected node.
+func (r *reservation) firstUnboundClaim(written []string, asked map[types.UID]bool) (string, error) {
+	for i, g := range r.found {
+		c := r.objects.Claim(g.claim.Namespace, g.claim.Name)
+		switch {
+		case c == nil || c.UID != g.claim.UID:
+			return "", fmt.Errorf("persistentvolumeclaim %s/%s is gone", g.claim.Namespace, g.claim.Name)
+		case isBound(c):
+			pv := r.objects.Volume(c.Spec.VolumeName)
+			if pv == nil {
+				break // the cache will show it
+			}
+			if volume.CheckNodeAffinity(pv, r.labels) != nil {
+				// A copy is made where its source is, whatever node was selected.
+				return "", fmt.Errorf("persistentvolume %s of persistentvolumeclaim %s/%s cannot be reached from node %s", pv.Name, c.Namespace, c.Name, r.node)
+			}
+			continue
+		case g.volume != nil:
+			pv := r.objects.Volume(g.volume.Name)
+			if pv == nil || reached(pv.ResourceVersion, written[i]) && (pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != c.UID) {
+				return "", fmt.Errorf("persistentvolume %s is no longer bound to persistentvolumeclaim %s/%s", g.volume.Name, c.Namespace, c.Name)
+			}
+		case c.Annotations[volume.AnnSelectedNode] == r.node:
+			asked[c.UID] = true
+		case asked[c.UID] || reached(c.ResourceVersion, written[i]):
+			// The provisioner takes it off again when the node has no room.
+			return "", fmt.Errorf("provisioning for persistentvolumeclaim %s/%s failed on node %s", c.Namespace, c.Name, r.node)
+		}
+		return c.Namespace + "/" + c.Name, nil
+	}
+	return "", nil
 }
 
 // reached reports whether a cached object is at least as new as one that was written.
