@@ -13,8 +13,11 @@ import (
 
 const (
 	// maxAuthorizationLag is how long one API server may take to see a pod binding made through another.
-	maxAuthorizationLag        = 2 * time.Second
-	authorizationRetryInterval = 200 * time.Millisecond
+	maxAuthorizationLag = 2 * time.Second
+	// No event tells a node that the authorizer has caught up. It usually lags by a few milliseconds, so the pauses start
+	// short and double.
+	minAuthorizationRetryDelay = 5 * time.Millisecond
+	maxAuthorizationRetryDelay = 400 * time.Millisecond
 )
 
 // mayBeAuthorizationLag reports whether err could come from an API server that has not yet seen the pod's binding.
@@ -33,12 +36,12 @@ func mayBeAuthorizationLag(err error) bool {
 
 // retryOnAuthorizationLag briefly retries request while its error may be caused by authorization lag.
 func retryOnAuthorizationLag(ctx context.Context, request func() error) error {
-	for began := time.Now(); ; {
+	for began, pause := time.Now(), minAuthorizationRetryDelay; ; pause = min(2*pause, maxAuthorizationRetryDelay) {
 		err := request()
 		if err == nil || !mayBeAuthorizationLag(err) || time.Since(began) >= maxAuthorizationLag {
 			return err
 		}
-		if !delay.Sleep(ctx, authorizationRetryInterval) {
+		if !delay.Sleep(ctx, pause) {
 			return err
 		}
 	}

@@ -45,3 +45,22 @@ func TestObjects_RetriedDuringAuthorizationLag(t *testing.T) {
 		t.Errorf("missing object: got %d requests and %v, want 1 request and NotFound", calls, err)
 	}
 }
+
+// The clock is simulated, so the waits are exact.
+func TestRetryOnAuthorizationLag_WaitsInProportionToTheLag(t *testing.T) {
+	refusal := apierrors.NewForbidden(v1.Resource("persistentvolumes"), "v", errors.New("no relationship found"))
+	for lag := time.Millisecond; lag < maxAuthorizationLag; lag += lag / 2 {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			err := retryOnAuthorizationLag(t.Context(), func() error {
+				if time.Since(began) < lag {
+					return refusal
+				}
+				return nil
+			})
+			if got, most := time.Since(began), 2*lag+5*time.Millisecond; err != nil || got > most {
+				t.Errorf("lag of %v: got %v after %v, want success within %v", lag, err, got, most)
+			}
+		})
+	}
+}
