@@ -50,7 +50,8 @@
 //   - the container has created a file on the volume, according to the file's timestamp
 //   - a watch sees the pod Running
 //
-// The hosts have one clock. The pods have a token of their ServiceAccount, as pods have by default.
+// The hosts have one clock. The pods have a token of their ServiceAccount, as pods have by default. They are deleted in
+// batches, and the next pod is created only when the agents have stopped them and unmounted their volumes.
 //
 // For shorter runs, TRIPOD_BENCH_PODS=20 sets the pods per node and TRIPOD_BENCH_REST=30s the idle measurement time.
 package node

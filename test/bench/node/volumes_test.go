@@ -151,11 +151,12 @@ func (r *benchFixture) createPVCAndPod(ctx context.Context, n node, ns, name str
 	if err != nil {
 		return err
 	}
-	now := int64(0)
+	// Without a grace period, a deleted pod would leave the API at once, and its teardown would slow down the next pods.
+	grace := int64(1)
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec: corev1.PodSpec{
-			TerminationGracePeriodSeconds: &now,
+			TerminationGracePeriodSeconds: &grace,
 			Containers: []corev1.Container{{
 				Name: "c", Image: "tripod.local/client:1", Command: []string{"sh", "-c", ">/v/started; exec sleep infinity"},
 				VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "/v"}},
