@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/netip"
-	"syscall"
 
 	"golang.org/x/net/bpf"
 	"golang.org/x/net/icmp"
@@ -31,10 +29,10 @@ const (
 	maxPacketsPerRound = 1 << 16
 )
 
-// socket sends and receives pings of one family. It never blocks.
+// socket sends and receives pings of one family. It never blocks, and is not safe for concurrent use.
 type socket struct {
-	conn                           *net.IPConn
-	raw                            syscall.RawConn
+	// fd is not a net.Conn, because Go's poller would wake the process for each reply, which only the next round reads.
+	fd                             int
 	v6                             bool
 	echoRequestType, echoReplyType byte // ICMP message types
 	id                             uint16
@@ -44,28 +42,27 @@ type socket struct {
 
 // openSocket opens a raw ICMP socket bound to this host's address.
 func openSocket(self netip.Addr) (*socket, error) {
-	s, network := &socket{echoRequestType: 8, echoReplyType: 0}, "ip4:icmp"
+	s, family, protocol := &socket{echoRequestType: 8, echoReplyType: 0}, unix.AF_INET, unix.IPPROTO_ICMP
 	if self.Is6() {
-		s, network = &socket{v6: true, echoRequestType: 128, echoReplyType: 129}, "ip6:ipv6-icmp"
+		s, family, protocol = &socket{v6: true, echoRequestType: 128, echoReplyType: 129}, unix.AF_INET6, unix.IPPROTO_ICMPV6
 	}
-	c, err := net.ListenIP(network, &net.IPAddr{IP: self.AsSlice()})
+	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
 	if err != nil {
+		return nil, fmt.Errorf("open a socket for pings: %w", err)
+	}
+	s.fd, s.id = fd, uint16(rand.Uint32())
+	if err := unix.Bind(fd, sockaddr(self)); err != nil {
+		s.close()
 		return nil, fmt.Errorf("open a socket for pings at %s: %w", self, err)
 	}
-	s.conn, s.id = c, uint16(rand.Uint32())
 	if err := s.configure(); err != nil {
-		c.Close()
+		s.close()
 		return nil, fmt.Errorf("prepare the socket for pings: %w", err)
 	}
 	return s, nil
 }
 
 func (s *socket) configure() error {
-	raw, err := s.conn.SyscallConn()
-	if err != nil {
-		return err
-	}
-	s.raw = raw
 	var skip bpf.Instruction = bpf.LoadMemShift{Off: 0} // X: the length of the IP header
 	if s.v6 {
 		skip = bpf.LoadConstant{Dst: bpf.RegX} // A raw IPv6 socket does not receive the IP header.
@@ -86,24 +83,26 @@ func (s *socket) configure() error {
 	if err != nil {
 		return err
 	}
-	if err := ipv4.NewPacketConn(s.conn).SetBPF(filter); err != nil { // SetBPF also works on an IPv6 socket.
+	program := make([]unix.SockFilter, len(filter))
+	for i, instruction := range filter {
+		program[i] = unix.SockFilter{Code: instruction.Op, Jt: instruction.Jt, Jf: instruction.Jf, K: instruction.K}
+	}
+	if err := unix.SetsockoptSockFprog(s.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}); err != nil {
 		return err
 	}
 	for _, o := range []struct{ force, limited int }{{unix.SO_RCVBUFFORCE, unix.SO_RCVBUF}, {unix.SO_SNDBUFFORCE, unix.SO_SNDBUF}} {
-		var setErr error
-		err := raw.Control(func(fd uintptr) {
-			if setErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, o.force, socketBufferSize); errors.Is(setErr, unix.EPERM) { // Fall back to the host's limit.
-				setErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, o.limited, socketBufferSize)
-			}
-		})
-		if err := errors.Join(err, setErr); err != nil {
+		err := unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, o.force, socketBufferSize)
+		if errors.Is(err, unix.EPERM) { // Fall back to the host's limit.
+			err = unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, o.limited, socketBufferSize)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *socket) close() { s.conn.Close() }
+func (s *socket) close() { _ = unix.Close(s.fd) } // A datagram socket has nothing to flush.
 
 // ping sends an echo request to each host. unsent has the kernel's error for each ping that a full buffer or the local
 // firewall stopped. These must not count as missed replies. A ping that the interface drops does count, so that a host with a
@@ -130,16 +129,14 @@ func (s *socket) send(hosts []netip.Addr, data []byte) (unsent map[netip.Addr]er
 		return nil, err
 	}
 	unsent = map[netip.Addr]error{}
-	err = s.raw.Control(func(fd uintptr) {
-		for _, a := range hosts {
-			// A blocking write would wait for address resolution of a dead neighbour.
-			switch err := unix.Sendto(int(fd), packet, unix.MSG_DONTWAIT, sockaddr(a)); err {
-			case unix.EAGAIN, unix.ENOBUFS, unix.ENOMEM, unix.EPERM: // EPERM comes from a firewall rule or a full conntrack table.
-				unsent[a] = err
-			}
+	for _, a := range hosts {
+		// A blocking write would wait for address resolution of a dead neighbour.
+		switch err := unix.Sendto(s.fd, packet, unix.MSG_DONTWAIT, sockaddr(a)); err {
+		case unix.EAGAIN, unix.ENOBUFS, unix.ENOMEM, unix.EPERM: // EPERM comes from a firewall rule or a full conntrack table.
+			unsent[a] = err
 		}
-	})
-	return unsent, err
+	}
+	return unsent, nil
 }
 
 func sockaddr(a netip.Addr) unix.Sockaddr {
@@ -150,32 +147,30 @@ func sockaddr(a netip.Addr) unix.Sockaddr {
 }
 
 // receive calls the handlers for the replies and hints that arrived since the last call, up to maxPacketsPerRound.
-func (s *socket) receive(onReply func(from netip.Addr), onHint func(from, at netip.Addr)) error {
-	return s.raw.Control(func(fd uintptr) {
-		for range maxPacketsPerRound {
-			n, from, err := unix.Recvfrom(int(fd), s.buf[:], unix.MSG_DONTWAIT)
-			if errors.Is(err, unix.EINTR) {
-				continue
-			}
-			if err != nil {
-				return // The socket is drained.
-			}
-			var a netip.Addr
-			switch sender := from.(type) {
-			case *unix.SockaddrInet4:
-				a = netip.AddrFrom4(sender.Addr)
-			case *unix.SockaddrInet6:
-				a = netip.AddrFrom16(sender.Addr)
-			default:
-				continue
-			}
-			if isReply, hint := s.parsePacket(s.buf[:n]); isReply {
-				onReply(a)
-			} else if hint.IsValid() {
-				onHint(a, hint)
-			}
+func (s *socket) receive(onReply func(from netip.Addr), onHint func(from, at netip.Addr)) {
+	for range maxPacketsPerRound {
+		n, from, err := unix.Recvfrom(s.fd, s.buf[:], unix.MSG_DONTWAIT)
+		if errors.Is(err, unix.EINTR) {
+			continue
 		}
-	})
+		if err != nil {
+			return // The socket is drained.
+		}
+		var a netip.Addr
+		switch sender := from.(type) {
+		case *unix.SockaddrInet4:
+			a = netip.AddrFrom4(sender.Addr)
+		case *unix.SockaddrInet6:
+			a = netip.AddrFrom16(sender.Addr)
+		default:
+			continue
+		}
+		if isReply, hint := s.parsePacket(s.buf[:n]); isReply {
+			onReply(a)
+		} else if hint.IsValid() {
+			onHint(a, hint)
+		}
+	}
 }
 
 // parsePacket reports whether a packet is a reply to this socket's pings, or else returns the address in a hint. It

@@ -68,13 +68,13 @@ func TestReceive_ReturnsWhilePacketsKeepArriving(t *testing.T) {
 		ping()
 	}
 	replies := 0
-	err = s.receive(func(netip.Addr) {
+	s.receive(func(netip.Addr) {
 		if replies++; replies <= maxPacketsPerRound {
 			ping()
 		}
 	}, func(_, _ netip.Addr) {})
 	// The kernel may defer delivery under load, which ends the call early.
-	if err != nil || replies > maxPacketsPerRound {
-		t.Errorf("got %d replies and error %v, want at most %d replies", replies, err, maxPacketsPerRound)
+	if replies > maxPacketsPerRound {
+		t.Errorf("got %d replies, want at most %d", replies, maxPacketsPerRound)
 	}
 }

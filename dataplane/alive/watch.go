@@ -176,7 +176,7 @@ func (w *Watch) runPingRound(ctx context.Context, s *socket, dials *sync.WaitGro
 	w.mu.Lock()
 	now := time.Now()
 	var changed []netip.Addr
-	err := s.receive(func(from netip.Addr) {
+	s.receive(func(from netip.Addr) {
 		if w.table.onReply(from, now) {
 			changed = append(changed, from)
 		}
@@ -197,8 +197,8 @@ func (w *Watch) runPingRound(ctx context.Context, s *socket, dials *sync.WaitGro
 	}
 	w.mu.Unlock()
 
-	unsent, pingErr := s.ping(actions.hostsToPing)
-	if err := errors.Join(err, pingErr); err != nil {
+	unsent, err := s.ping(actions.hostsToPing)
+	if err != nil {
 		return err
 	}
 	if len(unsent) > 0 {

@@ -153,10 +153,8 @@ func testHintDelivery(t *testing.T, one, two, three netip.Addr) {
 	}
 	// Loopback delivers packets synchronously.
 	var got [][2]netip.Addr
-	if err := b.receive(func(from netip.Addr) { t.Errorf("got an unexpected reply from %s", from) },
-		func(from, at netip.Addr) { got = append(got, [2]netip.Addr{from, at}) }); err != nil {
-		t.Fatal(err)
-	}
+	b.receive(func(from netip.Addr) { t.Errorf("got an unexpected reply from %s", from) },
+		func(from, at netip.Addr) { got = append(got, [2]netip.Addr{from, at}) })
 	if want := [][2]netip.Addr{{one, three}}; !slices.Equal(got, want) {
 		t.Errorf("got hints %v, want %v", got, want)
 	}
@@ -164,9 +162,7 @@ func testHintDelivery(t *testing.T, one, two, three netip.Addr) {
 		t.Fatal(unsent, err)
 	}
 	answers := 0
-	if err := a.receive(func(netip.Addr) { answers++ }, func(netip.Addr, netip.Addr) { t.Error("got an unexpected hint") }); err != nil {
-		t.Fatal(err)
-	}
+	a.receive(func(netip.Addr) { answers++ }, func(netip.Addr, netip.Addr) { t.Error("got an unexpected hint") })
 	if answers != 2 { // one for the ping and one for the hint
 		t.Errorf("%d answers, want 2", answers)
 	}
@@ -211,7 +207,7 @@ func TestWatch_FullSendBufferMarksNoHostSilent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.close()
-	if err := s.conn.SetWriteBuffer(100 << 10); err != nil { // Many kernels limit the buffer; this size is scaled to a small rack.
+	if err := syscall.SetsockoptInt(s.fd, syscall.SOL_SOCKET, syscall.SO_SNDBUF, 100<<10); err != nil { // Many kernels limit the buffer; this size is scaled to a small rack.
 		t.Fatal(err)
 	}
 	w.table.onReply(two, time.Now())
