@@ -157,18 +157,23 @@ func (w *Watch) pingLoop(ctx context.Context, dials *sync.WaitGroup) error {
 		return err
 	}
 	defer s.close()
-	t := time.NewTimer(pingInterval)
-	defer t.Stop()
+	timer, err := newRoundTimer()
+	if err != nil {
+		return err
+	}
+	defer timer.close()
+	defer context.AfterFunc(ctx, timer.interrupt)()
 	for {
-		select {
-		case <-ctx.Done():
+		err := timer.sleep(pingInterval) // Unlike a ticker, this always gives replies a full interval.
+		if ctx.Err() != nil {
 			return nil
-		case <-t.C:
+		}
+		if err != nil {
+			return err
 		}
 		if err := w.runPingRound(ctx, s, dials); err != nil {
 			return err
 		}
-		t.Reset(pingInterval) // Unlike a ticker, this always gives replies a full interval.
 	}
 }
 
