@@ -14,6 +14,7 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
 )
@@ -29,14 +30,13 @@ const (
 
 // keepHouse rotates logs and removes images nobody uses, until ctx ends.
 func (a *Agent) keepHouse(ctx context.Context) {
-	t := time.NewTicker(houseEvery)
-	defer t.Stop()
+	tick := aligned.Tick(ctx, houseEvery)
 	var collected time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-tick:
 		}
 		if err := a.logs.rotateLogs(ctx); err != nil && ctx.Err() == nil {
 			a.cfg.Logger.Warn("cannot rotate container logs", "err", err)

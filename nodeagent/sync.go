@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 )
 
@@ -72,7 +73,8 @@ func (s *syncLoop) run(ctx context.Context, synced func() bool) {
 			list.Reset(l.look(ctx))
 		case <-chores.C:
 			s.chores(synced(), l.sums)
-			chores.Reset(s.syncInterval)
+			// Two scans of the static pods must not follow each other at once, or a partly written file would look stable.
+			chores.Reset(max(aligned.Shorten(s.syncInterval), s.syncInterval/2))
 		}
 		s.turned()
 	}

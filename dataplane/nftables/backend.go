@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 )
 
@@ -42,7 +43,7 @@ type Backend struct {
 	cfg            Config
 	families       []*familyRuleset // IPv4, IPv6
 	sysctls        sysctl.Enforcer
-	lastDriftCheck time.Time // when Maintain last checked the tables
+	nextDriftCheck time.Time // when Maintain checks the tables again
 	ruleCount      atomic.Int64
 }
 
@@ -163,16 +164,18 @@ const driftCheckInterval = time.Second
 // Maintain implements dataplane.Maintainer. It restores the rules after another program has flushed them.
 func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 	defer b.ensureSysctls()
-	if wait := driftCheckInterval - time.Since(b.lastDriftCheck); wait > 0 {
+	if wait := time.Until(b.nextDriftCheck); wait > 0 {
 		return wait, nil
 	}
-	b.lastDriftCheck = time.Now()
-	return driftCheckInterval, b.forEachFamily(ctx, func(f *familyRuleset) error {
+	err := b.forEachFamily(ctx, func(f *familyRuleset) error {
 		if !f.rulesWritten {
 			return nil
 		}
 		return f.repair(ctx)
 	})
+	wait := aligned.Shorten(driftCheckInterval)
+	b.nextDriftCheck = time.Now().Add(wait)
+	return wait, err
 }
 
 // NeedsVerification implements dataplane.Verifier.

@@ -154,7 +154,7 @@ func TestExternalChanges_AreDetectedAndReverted(t *testing.T) {
 		"add rule ip T node tcp dport { 1, 2 } drop":     false,
 	} {
 		nft(t, strings.Replace(change, " T", " "+Table, 1))
-		b.lastDriftCheck = time.Time{}
+		b.nextDriftCheck = time.Time{}
 		if !b.NeedsVerification() {
 			t.Errorf("after `nft %s`: NeedsVerification() = false, want true", change)
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 )
 
 // ErrRestart makes noded exit cleanly so that systemd restarts it. Components read the cluster CIDRs and the node IPs
@@ -26,14 +28,15 @@ const checksToConfirmChange = 3
 // RestartOnChange calls changed every period, and returns ErrRestart once enough consecutive calls have described the
 // same change. changed returns "" while nothing has changed.
 func (n *Node) RestartOnChange(ctx context.Context, period time.Duration, what string, changed func() string) error {
-	t := time.NewTicker(period)
-	defer t.Stop()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	tick := aligned.Tick(ctx, period)
 	last, seen := "", 0
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-t.C:
+		case <-tick:
 		}
 		if now := changed(); now != last {
 			last, seen = now, 0

@@ -17,6 +17,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 )
@@ -166,8 +167,7 @@ func (n *Network) Run(ctx context.Context) error {
 
 	tick := time.NewTicker(resyncEvery)
 	defer tick.Stop()
-	look := time.NewTicker(sysctlCheckInterval)
-	defer look.Stop()
+	look := aligned.Tick(ctx, sysctlCheckInterval)
 	backoff := time.Second
 	n.cleanCNIResultCache()
 	var retry <-chan time.Time
@@ -176,7 +176,7 @@ func (n *Network) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
+		case <-look:
 			_ = n.syncSysctls() // the next turn has the error
 			n.removeStaleHostPortRules(ctx)
 			if len(n.badResults) > 0 {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 )
 
 // Plugin describes one plugin registration.
@@ -94,14 +96,13 @@ func (r *Registry) Run(ctx context.Context) {
 	} else {
 		defer w.Close()
 	}
-	t := time.NewTicker(rescanInterval)
-	defer t.Stop()
+	tick := aligned.Tick(ctx, rescanInterval)
 	for {
 		r.scanSocketDir(ctx, &wg, w)
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-tick:
 		case <-w.Events:
 		case err := <-w.Errors: // usually a queue overflow
 			r.log.Debug("plugin directory watch failed; rescanning", "dir", r.dir, "err", err)

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
@@ -23,7 +24,7 @@ const (
 
 // Run keeps the standby up to date until ctx ends, and then asks it to take over.
 func (l *Link) Run(ctx context.Context) {
-	for pause := l.attachDelay; delay.Sleep(ctx, pause); pause = updateInterval {
+	for pause := l.attachDelay; delay.Sleep(ctx, pause); pause = aligned.Shorten(updateInterval) {
 		l.setProblem(l.sync(false))
 	}
 	l.setProblem(l.sync(true))

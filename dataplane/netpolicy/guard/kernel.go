@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy"
 	"github.com/tripod-cluster/tripod/dataplane/netpolicy/rules"
 	"github.com/tripod-cluster/tripod/dataplane/netrules"
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 )
 
 const (
@@ -32,8 +33,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	driftCheck := time.NewTicker(driftCheckInterval)
-	defer driftCheck.Stop()
+	driftCheck := aligned.Tick(ctx, driftCheckInterval)
 	wait := 100 * time.Millisecond
 	var retry <-chan time.Time
 	for {
@@ -44,7 +44,7 @@ func (g *Guard) Run(ctx context.Context) error {
 			return nil
 		case <-g.syncRequested:
 		case <-retry:
-		case <-driftCheck.C:
+		case <-driftCheck:
 			write = g.checkDrift()
 		}
 		if !write {

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/disks"
 	"github.com/tripod-cluster/tripod/features/disks/images"
 	"github.com/tripod-cluster/tripod/features/disks/lvm"
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
@@ -178,7 +179,7 @@ func RunMaintenance(ctx context.Context, all map[string]disks.Backend, log *slog
 	for _, b := range all {
 		if pool, ok := b.(*images.Pool); ok {
 			go func() {
-				for delay.Sleep(ctx, writeProtectionInterval) {
+				for delay.Sleep(ctx, aligned.Shorten(writeProtectionInterval)) {
 					_ = pool.ProtectWrites() // Keep reports a lasting error.
 				}
 			}()

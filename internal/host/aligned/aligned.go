@@ -1,5 +1,5 @@
-// Package aligned makes the periodic timers of many connections expire in groups. Most of an idle timer's cost is the
-// wake-up of the process, which a group shares.
+// Package aligned makes periodic timers expire in groups. Most of an idle timer's cost is the wake-up of the process, which
+// a group shares. A Scheduler is for the timers of many connections, and Shorten and Tick are for a host's local checks.
 package aligned
 
 import (

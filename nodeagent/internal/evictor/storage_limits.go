@@ -4,12 +4,12 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
-	"time"
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	ktypes "k8s.io/kubelet/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/eviction"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/volumestats"
@@ -22,15 +22,14 @@ import (
 func (m *Manager) watchStorageLimits(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	t := time.NewTicker(volumestats.RefreshInterval)
-	defer t.Stop()
+	tick := aligned.Tick(ctx, volumestats.RefreshInterval)
 	for {
 		m.cfg.Volumes.Refresh(ctx, &wg)
 		m.EnforceStorageLimits(ctx)
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-tick:
 		}
 	}
 }
