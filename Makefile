@@ -85,7 +85,9 @@ endif
 
 FLEET_OPTIONS = $(if $(SECURITY_PROFILE),FLEET_PROFILE=$(SECURITY_PROFILE)) $(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) \
   $(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) $(if $(RUNTIME),FLEET_RUNTIME=$(RUNTIME))
-up: preflight repo images ## start a three-host test cluster (the fleet) with a demo application; RELEASE=bookworm or trixie; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2; SECURITY_PROFILE=cis
+# It is exported, because suites that start a fleet of their own need it too.
+export FLEET_OCI_RUNTIME ?= $(OCI_RUNTIME)
+up: preflight repo images ## start a three-host test cluster (the fleet) with a demo application; RELEASE=bookworm or trixie; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2; OCI_RUNTIME=crun; SECURITY_PROFILE=cis
 	@$(FLEET_OPTIONS) test/fleet/up.sh
 
 down: ## remove the fleet, but keep the build output and the caches
@@ -156,6 +158,7 @@ preflight:
 	$(call check_choice,FAMILIES,ipv4 ipv6 dual)
 	$(call check_choice,PROXY_MODE,nftables iptables ipvs none)
 	$(call check_choice,RUNTIME,debian 1.7 2)
+	$(call check_choice,OCI_RUNTIME,runc crun)
 	$(call check_choice,SECURITY_PROFILE,standard cis)
 	@.ci/preflight fleet
 

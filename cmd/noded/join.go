@@ -135,7 +135,7 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 		ToleratedPressure: f.toleratedPressure(joined),
 		Token:             token, Server: server, NodeName: result.Node, Root: cfg.StateDir, Config: cfg.Dir, Force: f.force,
 		CRIEndpoint: cfg.CRIEndpoint, CNIBinDirs: cfg.Network.CNIBinDirs, CNIConfDir: cfg.Network.CNIConfDir,
-		SandboxImage: cfg.SandboxImage, CgroupDriver: cfg.CgroupDriver,
+		SandboxImage: cfg.SandboxImage, CgroupDriver: cfg.CgroupDriver, OCIRuntime: cfg.OCIRuntime,
 		APIAddress: cfg.APIAddress(), HealthAddress: cfg.HealthAddress(), ReadyTimeout: f.wait, Out: progress,
 		OnChange: func() { result.Changed = true },
 	}

@@ -44,6 +44,8 @@ type ContainerdSettings struct {
 	RestrictOOM bool
 	CNIBinDir   string
 	CNIConfDir  string
+	// HasCrun adds the handler crun beside runc, and DefaultsToCrun uses it for pods without a RuntimeClass.
+	HasCrun, DefaultsToCrun bool
 }
 
 // containerdConfig is the whole file: version 2 for containerd 1.6 and 1.7,
@@ -90,11 +92,18 @@ version = 2
   [plugins."io.containerd.grpc.v1.cri".registry]
     config_path = "/etc/containerd/certs.d"
   [plugins."io.containerd.grpc.v1.cri".containerd]
-    default_runtime_name = "runc"
+    default_runtime_name = "{{if .DefaultsToCrun}}crun{{else}}runc{{end}}"
     [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
       runtime_type = "io.containerd.runc.v2"
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
         SystemdCgroup = {{.SystemdCgroup}}
+{{- if .HasCrun}}
+    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.crun]
+      runtime_type = "io.containerd.runc.v2"
+      [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.crun.options]
+        BinaryName = "crun"
+        SystemdCgroup = {{.SystemdCgroup}}
+{{- end}}
 `))
 
 var configV3 = template.Must(template.New("v3").Parse(configMark + ` It is written again by noded join.
@@ -121,11 +130,18 @@ imports = ["/etc/containerd/conf.d/*.toml"]
 {{- end}}
     conf_dir = "{{.CNIConfDir}}"
   [plugins."io.containerd.cri.v1.runtime".containerd]
-    default_runtime_name = "runc"
+    default_runtime_name = "{{if .DefaultsToCrun}}crun{{else}}runc{{end}}"
     [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
       runtime_type = "io.containerd.runc.v2"
       [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
         SystemdCgroup = {{.SystemdCgroup}}
+{{- if .HasCrun}}
+    [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.crun]
+      runtime_type = "io.containerd.runc.v2"
+      [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.crun.options]
+        BinaryName = "crun"
+        SystemdCgroup = {{.SystemdCgroup}}
+{{- end}}
 `))
 
 var versionPattern = regexp.MustCompile(`\bv?(\d+)\.(\d+)\.\d+`)

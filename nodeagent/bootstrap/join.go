@@ -53,6 +53,7 @@ type Options struct {
 	CNIConfDir       string
 	SandboxImage     string // default DefaultSandboxImage
 	CgroupDriver     string // auto (default), cgroupfs, systemd
+	OCIRuntime       string // runc (default) or crun, which the caller has checked with CheckCrun
 	APIAddress       string // where the node's API will listen, to see that it is free; default :10250
 	HealthAddress    string // default 127.0.0.1:10248
 
@@ -539,6 +540,8 @@ func (j *joiner) configureContainerd(ctx context.Context) error {
 	case cgroups.Systemd:
 		s.SystemdCgroup = true
 	}
+	s.DefaultsToCrun = j.OCIRuntime == Crun
+	s.HasCrun = s.DefaultsToCrun || hasCrunHandler(j.ContainerdConfig)
 	conf, err := containerdConfig(s)
 	if err != nil {
 		return err

@@ -57,6 +57,7 @@ type DiskFigures struct {
 // docs/decisions/0032-cgroups-library.md explains why Read does not use opencontainers/cgroups.
 func (t Tree) Read(group string, full bool) (Figures, error) {
 	f := Figures{At: time.Now()}
+	group = t.withCrunSubgroup(group)
 	unified := t.cgroupDirOf(t.Unified, group)
 	f.CPUPressure, f.MemoryPressure = unified.readPressure("cpu.pressure"), unified.readPressure("memory.pressure")
 	if full {
@@ -74,6 +75,19 @@ func (t Tree) Read(group string, full bool) (Figures, error) {
 		return Figures{}, fmt.Errorf("read cgroup %s: %w", group, err)
 	}
 	return f, nil
+}
+
+// withCrunSubgroup returns the cgroup that has a container's limits and processes. With systemd on cgroup v2, crun leaves
+// the container's scope empty and uses a child of it.
+func (t Tree) withCrunSubgroup(group string) string {
+	if t.V1 != nil || !strings.HasSuffix(group, ".scope") {
+		return group
+	}
+	child := filepath.Join(group, "container")
+	if _, err := os.Stat(filepath.Join(t.Unified, child)); err != nil || len(cgroupPIDs(filepath.Join(t.Unified, group))) > 0 {
+		return group
+	}
+	return child
 }
 
 // CreationTime returns the approximate creation time of a cgroup, or zero if it does not exist.

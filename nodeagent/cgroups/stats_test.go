@@ -121,3 +121,27 @@ func TestTree_ContainerPath(t *testing.T) {
 		}
 	}
 }
+
+func TestRead_FindsTheSubgroupOfCrun(t *testing.T) {
+	root := writeStatsFixture(t)
+	tree := Tree{Unified: filepath.Join(root, "two")}
+	scope := filepath.Join(tree.Unified, "c.scope")
+	if err := os.Mkdir(scope, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(filepath.Join(tree.Unified, "g"), filepath.Join(scope, "container")); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := tree.Read("/c.scope", true); err != nil || got.MemoryLimit != 20000 || !reflect.DeepEqual(got.Processes, []int{41, 42}) {
+		t.Errorf("empty scope: got %+v and %v, want the limit and the processes of the child", got, err)
+	}
+	// Under runc, a container can have a child of that name too.
+	for name, text := range map[string]string{"cgroup.procs": "7\n", "memory.stat": ""} {
+		if err := os.WriteFile(filepath.Join(scope, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := tree.Read("/c.scope", true); err != nil || !reflect.DeepEqual(got.Processes, []int{7}) {
+		t.Errorf("scope with a process: got %+v and %v, want the scope's process", got, err)
+	}
+}

@@ -108,6 +108,8 @@ type Config struct {
 	CRIEndpoint  string `json:"criEndpoint"`
 	CgroupDriver string `json:"cgroupDriver"`
 	SandboxImage string `json:"sandboxImage"`
+	// OCIRuntime is the program with which containerd runs pods that have no RuntimeClass: runc or crun.
+	OCIRuntime string `json:"ociRuntime"`
 
 	// ImageCredentialProviderConfig is kubelet's file of that name, or a directory of such; empty: none.
 	ImageCredentialProviderConfig string `json:"imageCredentialProviderConfig"`
@@ -201,7 +203,7 @@ func Default() Config {
 		TopologyManagerPolicy: "none", TopologyManagerScope: "container", TopologyManagerPolicyOptions: map[string]string{},
 
 		StateDir: "/var/lib/noded", ImagesDir: "/var/lib/noded/images",
-		CRIEndpoint: "unix:///run/containerd/containerd.sock", CgroupDriver: "auto", SandboxImage: "tripod.local/pause:1",
+		CRIEndpoint: "unix:///run/containerd/containerd.sock", CgroupDriver: "auto", SandboxImage: "tripod.local/pause:1", OCIRuntime: "runc",
 		ImageCredentialProviderBinDir: "/usr/local/bin",
 
 		Port: 10250, HealthPort: 10248, LogLevel: "info", EnableSystemLogHandler: true,
@@ -348,6 +350,7 @@ func (c Config) validate() error {
 	oneOf("proxy.mode", c.Proxy.Mode, "nftables", "iptables", "ipvs", "none")
 	oneOf("proxy.scheduler", c.Proxy.Scheduler, "rr", "wrr", "lc", "sh", "wlc", "lblc", "lblcr", "dh", "sed", "nq", "mh")
 	oneOf("cgroupDriver", c.CgroupDriver, "auto", "cgroupfs", "systemd")
+	oneOf("ociRuntime", c.OCIRuntime, "runc", "crun")
 	if _, err := c.Level(); err != nil {
 		errs = append(errs, err)
 	}

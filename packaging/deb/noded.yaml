@@ -217,6 +217,10 @@
 #cgroupDriver: auto
 #sandboxImage: tripod.local/pause:1
 
+# The program that starts containers: runc or crun. For crun, install its package first.
+# After a change, run "noded join" again, which configures containerd. Pods keep running.
+#ociRuntime: runc
+
 # Address and port of the kubelet API (logs, exec, metrics). An empty address means all
 # addresses. healthPort is served on 127.0.0.1.
 #address: ""

@@ -4,6 +4,7 @@
 # .tripod/repo on hosts that have an older version, one host after the other.
 # Leaves .tripod/kubeconfig and .tripod/etcd/{ca.crt,client.crt,client.key}. Whole output: .tripod/logs/up.log
 # FLEET_RUNTIME: 1.7 or 2, for that containerd in place of Debian's on the hosts that are no nodes yet.
+# FLEET_OCI_RUNTIME: crun, for that program in place of runc on the same hosts.
 # FLEET_PEERS, FLEET_WORKERS: how many hosts run both daemons (3), and how many more run only noded (0).
 # FLEET_PROFILE: the security profile of a new cluster.
 # FLEET_EMULATED_VERSION: the Kubernetes minor version that a new cluster emulates.
@@ -143,6 +144,7 @@ for i in $HOSTS; do
   [ -z "${FLEET_MODE-}" ] || at "$i" sh -c 'echo "proxy: {mode: $0}" >>/etc/noded/noded.yaml' "$FLEET_MODE"
   # User namespaces need ID-mapped mounts, which the hosts' overlayfs lacks. containerd's directory is on a real disk.
   [ "${FLEET_RUNTIME-}" != 2 ] || at "$i" sh -c 'echo "stateDir: /var/lib/containerd/noded" >>/etc/noded/noded.yaml'
+  at "$i" sh -euc "$(<"$here/select-oci-runtime")" select-oci-runtime "${FLEET_OCI_RUNTIME-}"
   token=$(ask 1 controld token --role node -o token); where=$i
   at "$i" noded join "$token"
 done

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -23,9 +24,14 @@ import (
 )
 
 // Check validates a parsed configuration against this host's resources and features. `noded join` fails on its errors.
-func Check(c config.Config) error { return validateConfig(c, nil) }
+func Check(c config.Config) error {
+	if c.OCIRuntime != bootstrap.Crun {
+		return validateConfig(c, nil)
+	}
+	return errors.Join(validateConfig(c, nil), bootstrap.CheckCrun(context.Background()))
+}
 
-// validateConfig is Check for a host whose runtime keeps its images in imageDirs.
+// validateConfig is the part of Check that a running node repeats, for a host whose runtime keeps its images in imageDirs.
 func validateConfig(c config.Config, imageDirs []string) error {
 	capacity, _ := c.CapacityList() // checked when the file was read
 	reserved, _ := c.ReservedList()

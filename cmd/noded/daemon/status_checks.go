@@ -20,7 +20,7 @@ func (h *healthChecker) hostWarnings(ctx context.Context) (warnings []health.War
 	// Routes into the cluster's CIDRs are left out, because an operator or another CNI may route the pods.
 	report = append(report, health.Report{checkNetworkOverlap(h.networks.Active)}.With(health.StatusFailed)...)
 	if settings, err := h.agent.RuntimeSettings(ctx); err == nil {
-		report = append(report, hostcheck.Mirrors(settings), hostcheck.Proxy(settings, h.node.Peers.Serving()))
+		report = append(report, hostcheck.Mirrors(settings), hostcheck.OCIRuntime(settings, h.node.Config().OCIRuntime), hostcheck.Proxy(settings, h.node.Peers.Serving()))
 	}
 	for _, result := range report {
 		if result.Status != health.StatusOK {

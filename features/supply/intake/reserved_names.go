@@ -14,7 +14,7 @@ import (
 var (
 	tripodPackages = []string{"controld", "noded", "kubectl", "tripod-kubectl", "tripod-pack", "tripod-archive-keyring"}
 	// corePackagePattern matches base packages that a node may have although the peer and the supply do not.
-	corePackagePattern = regexp.MustCompile(`^(containerd(\.io)?|runc|containernetworking-plugins|openssh-server|sudo|(linux-image|linux-modules|grub)-.*)$`)
+	corePackagePattern = regexp.MustCompile(`^(containerd(\.io)?|runc|crun|containernetworking-plugins|openssh-server|sudo|(linux-image|linux-modules|grub)-.*)$`)
 	// relationPattern captures the package name of each alternative in a field such as Depends.
 	relationPattern  = regexp.MustCompile(`(?:^|[,|])\s*([a-z0-9][a-z0-9+.-]*)`)
 	fieldNamePattern = regexp.MustCompile(`^[!-9;-~]+:`)

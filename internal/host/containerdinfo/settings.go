@@ -5,6 +5,7 @@
 package containerdinfo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -31,6 +32,8 @@ type Settings struct {
 	IgnoresMirrors bool
 	// SystemdCgroup is that option of the default runtime handler, if the handler is runc.
 	SystemdCgroup bool
+	// OCIRuntime is the name or path of the program that the default handler runs, if that handler uses runc's shim.
+	OCIRuntime string
 	// CannotSetOOMScore means that containerd gives sandboxes an OOM score that the kernel will refuse.
 	CannotSetOOMScore bool
 	AppArmorDisabled  bool
@@ -123,7 +126,10 @@ type reportedConfig struct {
 		DefaultRuntimeName string
 		Runtimes           map[string]struct {
 			RuntimeType string
-			Options     struct{ SystemdCgroup bool }
+			Options     struct {
+				SystemdCgroup bool
+				BinaryName    string
+			}
 		}
 	}
 }
@@ -142,6 +148,9 @@ func effectiveSettings(ctx context.Context, reported string, daemon *process, st
 		SystemdCgroup:    runc && handler.Options.SystemdCgroup,
 		AppArmorDisabled: config.DisableApparmor,
 		StartedAt:        startedAt,
+	}
+	if runc {
+		s.OCIRuntime = cmp.Or(handler.Options.BinaryName, "runc")
 	}
 	if daemon == nil {
 		return s

@@ -79,3 +79,14 @@ func TestSandboxProblem_OnlyIfNoSandboxCanStart(t *testing.T) {
 		}
 	}
 }
+
+func TestEffectiveSettings_OCIRuntimeOfTheDefaultHandler(t *testing.T) {
+	const handlers = `"runtimes": {"runc": {"runtimeType": "io.containerd.runc.v2", "options": {"BinaryName": ""}},
+		"fast": {"runtimeType": "io.containerd.runc.v2", "options": {"BinaryName": "crun"}}, "kata": {"runtimeType": "io.containerd.kata.v2"}}`
+	for handler, want := range map[string]string{"runc": "runc", "fast": "crun", "kata": ""} {
+		reported := `{"containerd": {"defaultRuntimeName": "` + handler + `", ` + handlers + `}}`
+		if got := effectiveSettings(t.Context(), reported, nil, time.Time{}).OCIRuntime; got != want {
+			t.Errorf("default handler %s: got %q, want %q", handler, got, want)
+		}
+	}
+}

@@ -119,5 +119,10 @@ func (h Host) JoinNode(t testing.TB, peer Host) {
 func (h Host) ConfigureNode(t testing.TB) {
 	t.Helper()
 	h.CopyFile(t, filepath.Join(fleet.Top(), "test/fleet/noded.yaml"), "/etc/noded/noded.yaml")
+	if runtime := os.Getenv("FLEET_OCI_RUNTIME"); runtime != "" {
+		script, err := os.ReadFile(filepath.Join(fleet.Top(), "test/fleet/select-oci-runtime"))
+		Must(t, err)
+		h.Run(t, "set -- "+Quote(runtime)+"\n"+string(script))
+	}
 	h.Run(t, `for archive in /srv/images/*.tar; do [ ! -e "$archive" ] || cp "$archive" /var/lib/noded/images/; done`)
 }

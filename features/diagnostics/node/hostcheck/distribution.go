@@ -8,22 +8,25 @@ import (
 	"github.com/tripod-cluster/tripod/api/health"
 )
 
-// AppArmor checks that runc can signal containers. AppArmor 4 (Ubuntu 24.04 and later) attaches a profile to
-// /usr/sbin/runc, and the container profile that is compiled into containerd must accept signals from it (containerd pull
+// profiledPaths has the paths to which AppArmor attaches the profiles of the OCI runtimes.
+var profiledPaths = map[string]string{"runc": "/usr/sbin/runc", "crun": "/usr/bin/crun"}
+
+// AppArmor checks that the OCI runtime, runc or crun, can signal containers. AppArmor 4 (Ubuntu 24.04 and later) attaches a
+// profile to it, and the container profile that is compiled into containerd must accept signals from it (containerd pull
 // request 10123). Distributions backport that rule, so the executable is searched instead of comparing versions.
-func (h Host) AppArmor(containerdExecutable string) health.Result {
-	if !strings.Contains("\n"+h.read("/sys/kernel/security/apparmor/profiles"), "\nrunc (") {
-		return health.CheckAppArmor.Pass("runc has no AppArmor profile")
+func (h Host) AppArmor(containerdExecutable, runtime string) health.Result {
+	if !strings.Contains("\n"+h.read("/sys/kernel/security/apparmor/profiles"), "\n"+runtime+" (") {
+		return health.CheckAppArmor.Pass(runtime + " has no AppArmor profile")
 	}
 	executable := h.read(containerdExecutable)
-	if strings.Contains(executable, "peer=runc") {
-		return health.CheckAppArmor.Pass("containerd's AppArmor profile accepts signals from runc")
+	if strings.Contains(executable, "peer="+runtime) {
+		return health.CheckAppArmor.Pass("containerd's AppArmor profile accepts signals from " + runtime)
 	}
 	const fix = "install the current containerd package of this distribution release, and reboot"
-	if executable == "" || !h.exists("/usr/sbin/runc") {
-		return health.CheckAppArmor.Warn("runc has an AppArmor profile, and containerd's profile may reject its signals, so pods may stay Terminating", fix)
+	if executable == "" || !h.exists(profiledPaths[runtime]) {
+		return health.CheckAppArmor.Warn(runtime+" has an AppArmor profile, and containerd's profile may reject its signals, so pods may stay Terminating", fix)
 	}
-	return health.CheckAppArmor.Fail("containerd's AppArmor profile rejects signals from runc, so pods would stay Terminating", fix)
+	return health.CheckAppArmor.Fail("containerd's AppArmor profile rejects signals from "+runtime+", so pods would stay Terminating", fix)
 }
 
 // Resolver reports where pods get their upstream name servers. They cannot reach the stub of systemd-resolved.

@@ -37,11 +37,20 @@ func runHostCases(t *testing.T, check func(Host) health.Result, cases map[string
 func TestAppArmor_ConfinedRuncNeedsTheSignalRule(t *testing.T) {
 	const profiles = "/sys/kernel/security/apparmor/profiles"
 	const withoutRule, withRule = "signal (receive) peer=unconfined,", "signal (receive) peer=runc,"
-	runHostCases(t, func(h Host) health.Result { return h.AppArmor("/containerd") }, map[string]hostCase{
+	runHostCases(t, func(h Host) health.Result { return h.AppArmor("/containerd", "runc") }, map[string]hostCase{
 		"AppArmor 3":         {files{profiles: "lsb_release (enforce)\n", "/containerd": withoutRule, "/usr/sbin/runc": ""}, health.StatusOK, ""},
 		"current containerd": {files{profiles: "runc (unconfined)\n", "/containerd": withRule, "/usr/sbin/runc": ""}, health.StatusOK, ""},
 		"old containerd":     {files{profiles: "crun (unconfined)\nrunc (unconfined)\n", "/containerd": withoutRule, "/usr/sbin/runc": ""}, health.StatusFailed, "Terminating"},
 		"runc elsewhere":     {files{profiles: "runc (unconfined)\n", "/containerd": withoutRule}, health.StatusWarning, "Terminating"},
+	})
+}
+
+func TestAppArmor_ConfinedCrunNeedsItsOwnRule(t *testing.T) {
+	const profiles = "/sys/kernel/security/apparmor/profiles"
+	runHostCases(t, func(h Host) health.Result { return h.AppArmor("/containerd", "crun") }, map[string]hostCase{
+		"only runc is confined": {files{profiles: "runc (unconfined)\n", "/containerd": "peer=unconfined", "/usr/bin/crun": ""}, health.StatusOK, ""},
+		"rule for crun":         {files{profiles: "crun (unconfined)\n", "/containerd": "peer=crun", "/usr/bin/crun": ""}, health.StatusOK, ""},
+		"rule for runc":         {files{profiles: "crun (unconfined)\n", "/containerd": "peer=runc", "/usr/bin/crun": ""}, health.StatusFailed, "signals from crun"},
 	})
 }
 
