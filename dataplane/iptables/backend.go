@@ -106,7 +106,7 @@ func (b *Backend) split(f *family, services []*dataplane.Service, errs dataplane
 
 // maxServicesPerTransaction bounds the memory of an Update. It is large because the kernel validates the whole table once
 // per transaction.
-const maxServicesPerTransaction = 250
+const maxServicesPerTransaction = 1000
 
 // Update implements dataplane.Backend. All rules of a Service change in the same transaction.
 func (b *Backend) Update(ctx context.Context, services []*dataplane.Service) error {

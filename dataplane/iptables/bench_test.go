@@ -53,6 +53,12 @@ func BenchmarkBackend(b *testing.B) {
 				s.Endpoints[0].Addr = addrPort("10.199.0.1:8080")
 				return backend.Update(ctx, []*dataplane.Service{s})
 			})
+			changed := make([]*dataplane.Service, 1000)
+			for i := range changed {
+				changed[i] = remoteService(i)
+				changed[i].Endpoints = append(changed[i].Endpoints[1:], endpoints("10.250.0.1:8080")...)
+			}
+			measure("1000-endpoints", 1, func(int) error { return backend.Update(ctx, changed) })
 		})
 	}
 }

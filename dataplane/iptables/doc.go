@@ -14,5 +14,6 @@
 // endpoint, as kube-proxy's do (kubernetes.io, "Debug Services").
 //
 // plan.go turns one service into its chains and rules and is pure. One service's change writes that service's chains
-// and nothing else.
+// and nothing else. The order of the endpoints in a chain depends on earlier changes, because the rules of unchanged
+// endpoints stay in place.
 package iptables

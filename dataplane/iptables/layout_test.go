@@ -87,7 +87,7 @@ func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 	}
 	must(t, b.Cleanup(t.Context()))
 	sync(t, b, all...)
-	if want := saved(t); sorted(got) != sorted(want) {
+	if want := saved(t); canonical(got) != canonical(want) {
 		t.Errorf("the rules differ: got %d bytes after the updates, want the %d of a full sync", len(got), len(want))
 	}
 }

@@ -131,10 +131,11 @@ func (p *planner) balance(name string, eps []dataplane.Endpoint, clusterIP bool)
 	}
 	portName := p.s.PortName()
 	for i, e := range eps {
-		r, sep := netrules.Rule{Comment: portName + " -> " + e.Addr.String()}, sepName(p.s, e)
+		r := netrules.Rule{Comment: portName + " -> " + e.Addr.String()}
 		// Only affinity and hairpin traffic need a chain for the endpoint. Every chain and rule slows down all later
 		// changes, because the kernel validates the whole table.
 		if e.Local || e.Unplaced || p.s.AffinityTimeout > 0 {
+			sep := sepName(p.s, e)
 			p.endpointChain(sep, e)
 			r.Do = jump(sep)
 		} else {
@@ -145,7 +146,7 @@ func (p *planner) balance(name string, eps []dataplane.Endpoint, clusterIP bool)
 		}
 		rules = append(rules, r)
 	}
-	p.chain(name, rules...)
+	p.out.Chains = append(p.out.Chains, netrules.Chain{Table: nat, Name: name, Rules: rules, Interchangeable: len(eps)})
 }
 
 // endpointChain adds the chain of an endpoint, unless the plan already has it.

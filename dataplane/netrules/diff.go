@@ -53,32 +53,41 @@ func (d *diff) ops() []op {
 	return slices.Concat(d.tables, d.chains, d.chainRules, d.addEntries, d.deleteEntries, d.flushes, d.deletions)
 }
 
-// ensureChain adds the operations that give a chain exactly these rules, in order.
+// ensureChain adds the operations that give a chain exactly these rules.
 func (d *diff) ensureChain(owner string, c Chain) {
 	key := chainKey{c.Table, c.Name}
 	d.desiredChains[key] = true
-	fingerprints := make([]fingerprint, len(c.Rules))
-	for i := range c.Rules {
-		fingerprints[i] = c.Rules[i].fingerprint(&d.scratch, d.writer.family)
-	}
+	var current []fingerprint
 	h := d.cachedChains[key]
-	if h != nil && slices.Equal(h.fingerprints, fingerprints) {
-		return
+	if h != nil {
+		current = h.fingerprints
 	}
+	rules, fingerprints := d.arrangeRules(c, current)
 	if h == nil {
 		d.chains = append(d.chains, op{verb: opNewChain, key: key, owner: owner})
-	} else {
-		d.addedRules -= len(h.fingerprints)
+	} else if slices.Equal(current, fingerprints) {
+		return
 	}
-	d.addedRules += len(c.Rules)
+	d.addedRules += len(rules) - len(current)
+	d.onCommit = append(d.onCommit, func() { d.writer.cachedChains[key] = &cachedChain{fingerprints: fingerprints} })
+	if h != nil && c.Interchangeable > 0 && d.patchChain(owner, key, current, rules, fingerprints) {
+		return
+	}
 	// A new chain is flushed too, because creating it also succeeds if it exists and has rules.
 	d.chainRules = append(d.chainRules, op{verb: opFlush, key: key, owner: owner})
-	for i := range c.Rules {
-		r := &c.Rules[i]
-		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: r.encodeWith(&d.scratch, d.writer.family, fingerprints[i]), owner: owner,
-			describe: func() string { return r.String() }}) // A method value would copy the rule.
+	for i := range rules {
+		d.addRule(owner, key, &rules[i], fingerprints[i], 0)
 	}
-	d.onCommit = append(d.onCommit, func() { d.writer.cachedChains[key] = &cachedChain{fingerprints: fingerprints} })
+}
+
+// addRule adds a rule to an owned chain, before the rule with the given handle, or at the end if the handle is 0.
+func (d *diff) addRule(owner string, key chainKey, r *Rule, hash fingerprint, before uint64) {
+	verb := opInsert
+	if before == 0 {
+		verb = opAppend
+	}
+	d.chainRules = append(d.chainRules, op{verb: verb, key: key, rule: r.encodeWith(&d.scratch, d.writer.family, hash), handle: before,
+		owner: owner, describe: func() string { return r.String() }}) // A method value would copy the rule.
 }
 
 // setPlan adds the operations that install an owner's plan in place of its previous one.

@@ -12,6 +12,12 @@ import (
 // fingerprint is a truncated hash of a rule's content.
 type fingerprint [8]byte
 
+// xorChance adds a rule's Chance to its fingerprint, or removes it again. That identifies a rule whatever its Chance.
+func (p fingerprint) xorChance(chance float64) fingerprint {
+	binary.BigEndian.PutUint32(p[:], binary.BigEndian.Uint32(p[:])^encodeChance(chance))
+	return p
+}
+
 // encodedRule is a rule in wire format: the attributes that follow the table and chain in NFT_MSG_NEWRULE.
 type encodedRule struct {
 	attrs []byte
@@ -171,11 +177,13 @@ func (r *Rule) encodeWith(w *attrEncoder, f Family, hash fingerprint) encodedRul
 // fingerprint computes the rule's fingerprint in the spare capacity of scratch.
 func (r *Rule) fingerprint(scratch *attrEncoder, f Family) fingerprint {
 	start := len(scratch.b)
-	r.encodeExpressions(scratch, f)
+	withoutChance := *r
+	withoutChance.Chance = 0
+	withoutChance.encodeExpressions(scratch, f)
 	scratch.b = append(scratch.b, r.Comment...)
 	sum := sha256.Sum256(scratch.b[start:])
 	scratch.b = scratch.b[:start]
-	return fingerprint(sum[:])
+	return fingerprint(sum[:]).xorChance(r.Chance)
 }
 
 // encodeExpressions appends the rule without its user data. The matches are ordered so that iptables prints them

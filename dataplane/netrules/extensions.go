@@ -73,10 +73,13 @@ func (r *Rule) encodeMatches(w *attrEncoder) {
 	}
 	if r.Chance != 0 { // struct xt_statistic_info: mode random, flags, probability of 2^31, pointer
 		b := make([]byte, 24)
-		nativeEndian.PutUint32(b[4:], uint32(r.Chance*0x80000000))
+		nativeEndian.PutUint32(b[4:], encodeChance(r.Chance))
 		w.xtablesExpr("match", "statistic", 0, b)
 	}
 }
+
+// encodeChance returns a probability as a fraction of 2^31.
+func encodeChance(chance float64) uint32 { return uint32(chance * 0x80000000) }
 
 // encodeAction appends the rule's verdict or target.
 func (r *Rule) encodeAction(f Family, w *attrEncoder) {

@@ -17,6 +17,9 @@ import (
 type Chain struct {
 	Table, Name string
 	Rules       []Rule
+	// Interchangeable is the number of rules at the end of Rules that the Writer may reorder so that it has fewer rules to
+	// write. Their Chance belongs to the position, and does not move with the rule.
+	Interchangeable int
 }
 
 // Entry is a rule in a chain that several owners share. The order of entries in a chain is not defined.
