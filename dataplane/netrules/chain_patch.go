@@ -9,45 +9,61 @@ import (
 // maxPatchOps bounds the operations of one patch, because the kernel searches the chain for each rule handle.
 const maxPatchOps = 256
 
-// arrangeRules returns a chain's rules and their fingerprints in the order in which to write them. Each interchangeable
-// rule keeps the distance from the end that it has in current, the fingerprints in the kernel, and so keeps its Chance.
-// Adding, removing or replacing one of these rules therefore needs at most one new rule.
-func (d *diff) arrangeRules(c Chain, current []fingerprint) ([]Rule, []fingerprint) {
-	fingerprints := make([]fingerprint, len(c.Rules))
+// arrangedChain is a chain's rules in the order in which they are written.
+type arrangedChain struct {
+	key          chainKey
+	planned      []Rule
+	order        []int         // for each position, an index into planned
+	fingerprints []fingerprint // for each position
+}
+
+// rule returns the rule at a position.
+func (a *arrangedChain) rule(position int) *Rule {
+	if a.order[position] == position {
+		return &a.planned[position]
+	}
+	moved := a.planned[a.order[position]]
+	moved.Chance = a.planned[position].Chance
+	return &moved
+}
+
+// arrangeChain orders a chain's rules to resemble current, the fingerprints in the kernel. Each interchangeable rule keeps
+// its distance from the end, and so its Chance. Adding, removing or replacing one therefore needs at most one new rule.
+func (d *diff) arrangeChain(c Chain, current []fingerprint) arrangedChain {
+	order, fingerprints := make([]int, len(c.Rules)), make([]fingerprint, len(c.Rules))
 	for i := range c.Rules {
-		fingerprints[i] = c.Rules[i].fingerprint(&d.scratch, d.writer.family)
+		order[i], fingerprints[i] = i, c.Rules[i].fingerprint(&d.scratch, d.writer.family)
 	}
+	a := arrangedChain{chainKey{c.Table, c.Name}, c.Rules, order, fingerprints}
 	if c.Interchangeable == 0 || len(current) == 0 || slices.Equal(current, fingerprints) {
-		return c.Rules, fingerprints
+		return a
 	}
-	rules, first := slices.Clone(c.Rules), len(c.Rules)-c.Interchangeable
-	positions := make(map[fingerprint]int, c.Interchangeable)
-	for i := first; i < len(rules); i++ {
+	first, positions := len(order)-c.Interchangeable, make(map[fingerprint]int, c.Interchangeable)
+	for i := first; i < len(order); i++ {
 		fingerprints[i] = fingerprints[i].xorChance(c.Rules[i].Chance)
 		positions[fingerprints[i]] = i
 	}
-	added := len(rules) - len(current)
-	for i := max(first, added); i < len(rules); i++ {
+	added := len(order) - len(current)
+	for i := max(first, added); i < len(order); i++ {
 		j, found := positions[current[i-added].xorChance(c.Rules[i].Chance)]
 		if !found {
 			continue
 		}
-		rules[i], rules[j] = rules[j], rules[i]
+		order[i], order[j] = order[j], order[i]
 		fingerprints[i], fingerprints[j] = fingerprints[j], fingerprints[i]
 		positions[fingerprints[i]], positions[fingerprints[j]] = i, j
 	}
-	for i := first; i < len(rules); i++ {
-		rules[i].Chance = c.Rules[i].Chance
+	for i := first; i < len(order); i++ {
 		fingerprints[i] = fingerprints[i].xorChance(c.Rules[i].Chance)
 	}
-	return rules, fingerprints
+	return a
 }
 
-// patchChain adds the operations that turn a chain with the current fingerprints into the given rules, and leaves the
+// patchChain adds the operations that turn a chain with the current fingerprints into the desired one, and leaves the
 // common rules in place. It adds nothing and returns false if the chain should be rewritten instead.
-func (d *diff) patchChain(owner string, key chainKey, current []fingerprint, rules []Rule, fingerprints []fingerprint) bool {
-	common := commonRules(current, fingerprints)
-	if 2*len(common) <= len(rules) || len(current)+len(rules)-2*len(common) > maxPatchOps {
+func (d *diff) patchChain(owner string, current []fingerprint, desired *arrangedChain) bool {
+	key, length, common := desired.key, len(desired.order), commonRules(current, desired.fingerprints)
+	if 2*len(common) <= length || len(current)+length-2*len(common) > maxPatchOps {
 		return false
 	}
 	handles, ok := d.writer.readHandles(key, current)
@@ -55,14 +71,14 @@ func (d *diff) patchChain(owner string, key chainKey, current []fingerprint, rul
 		return false
 	}
 	// The extra pair stands for the end of the chain, which has no handle.
-	common, handles = append(common, rulePair{len(current), len(rules)}), append(handles, 0)
+	common, handles = append(common, rulePair{len(current), length}), append(handles, 0)
 	var next rulePair
 	for _, kept := range common {
 		for _, handle := range handles[next.current:kept.current] {
 			d.chainRules = append(d.chainRules, op{verb: opDelRule, key: key, handle: handle, owner: owner})
 		}
 		for i := next.desired; i < kept.desired; i++ {
-			d.addRule(owner, key, &rules[i], fingerprints[i], handles[kept.current])
+			d.addRule(owner, desired, i, handles[kept.current])
 		}
 		next = rulePair{kept.current + 1, kept.desired + 1}
 	}

@@ -62,31 +62,33 @@ func (d *diff) ensureChain(owner string, c Chain) {
 	if h != nil {
 		current = h.fingerprints
 	}
-	rules, fingerprints := d.arrangeRules(c, current)
+	desired := d.arrangeChain(c, current)
+	fingerprints := desired.fingerprints
 	if h == nil {
 		d.chains = append(d.chains, op{verb: opNewChain, key: key, owner: owner})
 	} else if slices.Equal(current, fingerprints) {
 		return
 	}
-	d.addedRules += len(rules) - len(current)
+	d.addedRules += len(fingerprints) - len(current)
 	d.onCommit = append(d.onCommit, func() { d.writer.cachedChains[key] = &cachedChain{fingerprints: fingerprints} })
-	if h != nil && c.Interchangeable > 0 && d.patchChain(owner, key, current, rules, fingerprints) {
+	if h != nil && c.Interchangeable > 0 && d.patchChain(owner, current, &desired) {
 		return
 	}
 	// A new chain is flushed too, because creating it also succeeds if it exists and has rules.
 	d.chainRules = append(d.chainRules, op{verb: opFlush, key: key, owner: owner})
-	for i := range rules {
-		d.addRule(owner, key, &rules[i], fingerprints[i], 0)
+	for i := range fingerprints {
+		d.addRule(owner, &desired, i, 0)
 	}
 }
 
-// addRule adds a rule to an owned chain, before the rule with the given handle, or at the end if the handle is 0.
-func (d *diff) addRule(owner string, key chainKey, r *Rule, hash fingerprint, before uint64) {
+// addRule adds the rule at a position of c, before the rule with the given handle, or at the end if the handle is 0.
+func (d *diff) addRule(owner string, c *arrangedChain, position int, before uint64) {
+	r, hash := c.rule(position), c.fingerprints[position]
 	verb := opInsert
 	if before == 0 {
 		verb = opAppend
 	}
-	d.chainRules = append(d.chainRules, op{verb: verb, key: key, rule: r.encodeWith(&d.scratch, d.writer.family, hash), handle: before,
+	d.chainRules = append(d.chainRules, op{verb: verb, key: c.key, rule: r.encodeWith(&d.scratch, d.writer.family, hash), handle: before,
 		owner: owner, describe: func() string { return r.String() }}) // A method value would copy the rule.
 }
 
