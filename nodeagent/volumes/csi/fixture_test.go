@@ -3,6 +3,7 @@ package csi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -82,10 +83,10 @@ func newFixture(t *testing.T, options ...fixtureOption) *fixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		r.unmountAll()
 		for _, v := range r.driver.Violations() {
 			t.Error("CSI specification violation: ", v)
 		}
+		r.unmountAll() // It also deletes the driver's list of violations.
 	})
 	r.startDriver()
 	r.restartNoded()
@@ -241,10 +242,13 @@ func (r *fixture) leftoverPaths() []string {
 
 func (r *fixture) expectCleanedUp() {
 	r.t.Helper()
-	poll.Until(r.t, 20*time.Second, "all volume files and mounts are removed", func() bool { return len(r.unstageUnused(r.t.Context())) == 0 && len(r.leftoverPaths()) == 0 })
-	if l := r.leftoverPaths(); len(l) > 0 {
-		r.t.Errorf("got leftovers %v, want none", l)
-	}
+	poll.UntilNoError(r.t, 20*time.Second, "all volume files and mounts are removed", func() error {
+		errs := r.unstageUnused(r.t.Context())
+		if paths := r.leftoverPaths(); len(paths) > 0 {
+			errs = append(errs, fmt.Errorf("got leftovers %v, want none", paths))
+		}
+		return errors.Join(errs...)
+	})
 	poll.Until(r.t, 20*time.Second, "the in-memory state is empty", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()

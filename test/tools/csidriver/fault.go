@@ -20,7 +20,7 @@ type Fault string
 const (
 	Hang     Fault = "hang"      // the call does nothing and blocks until the caller cancels
 	Stuck    Fault = "stuck"     // the call executes and then blocks until the caller cancels
-	Late     Fault = "late"      // the call executes after the caller has cancelled
+	Late     Fault = "late"      // the call executes after the caller has cancelled, and before any later call
 	Slow     Fault = "slow"      // the call executes and responds after Answer
 	DieFirst Fault = "die-first" // the driver crashes before it executes the call
 	DieAfter Fault = "die-after" // the driver crashes after it executes the call, before it responds
@@ -72,14 +72,17 @@ func (d *Driver) intercept(ctx context.Context, req any, info *grpc.UnaryServerI
 	d.recordMu.Lock()
 	d.lastRequestByMethod[method] = req
 	d.recordMu.Unlock()
-	do := func() (any, error) {
-		d.mu.Lock()
-		defer d.mu.Unlock()
+	doLocked := func() (any, error) {
 		answer, err := handle(context.WithoutCancel(ctx), req)
 		if r, ok := req.(interface{ GetVolumeId() string }); ok && err == nil {
 			d.recordCompletion(method, r.GetVolumeId())
 		}
 		return answer, err
+	}
+	do := func() (any, error) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return doLocked()
 	}
 	f := d.takeFault(method)
 	switch f {
@@ -95,8 +98,11 @@ func (d *Driver) intercept(ctx context.Context, req any, info *grpc.UnaryServerI
 		<-ctx.Done()
 		return nil, ctx.Err()
 	case Late:
+		// A driver has one call in progress for a volume. Without the lock, this call could take effect after later ones.
+		d.mu.Lock()
+		defer d.mu.Unlock()
 		<-ctx.Done()
-		if _, err := do(); err != nil {
+		if _, err := doLocked(); err != nil {
 			return nil, err
 		}
 		return nil, ctx.Err() // the caller's deadline can expire slightly later, and it would accept a success
