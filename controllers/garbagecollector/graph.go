@@ -33,7 +33,7 @@ type graph struct {
 	mu       sync.Mutex
 	objects  map[types.UID]*object
 	children map[types.UID]map[*object]struct{} // by the owner's UID, observed or not
-	gone     *lru.Cache                         // UIDs known to be gone for ever
+	gone     *lru.Cache                         // UIDs known to be gone for ever, each with its namespace
 }
 
 // goneSize bounds the memory of UIDs that are gone; one that is forgotten costs
@@ -92,11 +92,11 @@ func (g *graph) put(o object) []job {
 func (g *graph) remove(uid types.UID) []job {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.gone.Add(uid, struct{}{})
 	o, known := g.objects[uid]
 	if !known {
 		return nil
 	}
+	g.gone.Add(uid, o.namespace)
 	delete(g.objects, uid)
 	var jobs []job
 	for _, ref := range o.owners {
@@ -158,12 +158,6 @@ func (g *graph) dependents(uid types.UID) []object {
 	return out
 }
 
-// isGone reports whether an object with the UID is known to have been deleted.
-func (g *graph) isGone(uid types.UID) bool {
-	_, ok := g.gone.Get(uid)
-	return ok
-}
-
 // ownerState is what is known of an owner that a dependent names.
 type ownerState int
 
@@ -181,7 +175,7 @@ func (g *graph) owner(namespace string, ref metav1.OwnerReference) ownerState {
 	defer g.mu.Unlock()
 	o, ok := g.objects[ref.UID]
 	switch {
-	case !ok && g.goneLocked(ref.UID):
+	case !ok && g.isGoneOwner(namespace, ref.UID):
 		return absent
 	case !ok, o.name != ref.Name, o.resource.kind.Kind != ref.Kind, o.namespace != "" && o.namespace != namespace:
 		return unknown
@@ -200,9 +194,10 @@ func (g *graph) allAlive(o object) bool {
 	})
 }
 
-func (g *graph) goneLocked(uid types.UID) bool {
-	_, ok := g.gone.Get(uid)
-	return ok
+// isGoneOwner reports whether an object is known to have been deleted, and could own a dependent in the namespace.
+func (g *graph) isGoneOwner(namespace string, uid types.UID) bool {
+	ownerNamespace, isGone := g.gone.Get(uid)
+	return isGone && (ownerNamespace == "" || ownerNamespace == namespace)
 }
 
 func group(apiVersion string) string {

@@ -56,9 +56,6 @@ func TestGraphSaysWhereToLook(t *testing.T) {
 	check("a dependent before its owner", g.put(obj("d", "c")), "[d]")
 	check("the owner", g.put(obj("c", "b")), "[c]")
 	check("owner gone", g.remove("a"), "[b]")
-	if !g.isGone("a") {
-		t.Error("a gone object is not known to be gone")
-	}
 	if got := g.owner("ns", ref("a")); got != absent {
 		t.Errorf("a gone owner is %d", got)
 	}
