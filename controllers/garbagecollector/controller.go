@@ -27,6 +27,10 @@ const orphanPrefix = "orphan/"
 // poll is how often a worker checks whether the first lists are complete.
 const poll = 100 * time.Millisecond
 
+// unobservedOwnerRecheck is how often an object is checked while it has an owner that no watch has shown. If that owner
+// is deleted before its resource is listed, no event reports it.
+const unobservedOwnerRecheck = time.Minute
+
 type controller struct {
 	client   metadata.Interface
 	graph    *graph
@@ -87,7 +91,21 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	case o.deleting:
 		return 0, nil // it is on its way already
 	}
-	return 0, c.collect(ctx, o)
+	if err := c.collect(ctx, o); err != nil || !c.hasUnobservedOwner(o) {
+		return 0, err
+	}
+	return unobservedOwnerRecheck, nil
+}
+
+// hasUnobservedOwner reports whether o has an owner that could exist, but that the graph has neither alive nor as gone.
+func (c *controller) hasUnobservedOwner(o object) bool {
+	return slices.ContainsFunc(o.owners, func(ref metav1.OwnerReference) bool {
+		if c.graph.owner(o.namespace, ref) != unknown {
+			return false
+		}
+		r, _ := c.monitors.lookUp(schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind))
+		return o.namespace != "" || !r.namespaced
+	})
 }
 
 func (c *controller) api(r schema.GroupVersionResource, namespace string) metadata.ResourceInterface {

@@ -17,6 +17,7 @@
 //     server is down) is not held to be absent;
 //   - a namespaced owner of another namespace, or of a cluster-wide object, owns
 //     nothing: the first counts as absent, the second as unresolvable;
+//   - an object is checked periodically while no watch has shown one of its owners;
 //   - nothing is decided before every watched resource has been listed once, or has timed out;
 //   - a resource without objects is not watched, but nothing that its first object could affect is decided before that
 //     object has been listed.

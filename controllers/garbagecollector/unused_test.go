@@ -49,6 +49,21 @@ func startWithUnusedWidgets(t *testing.T) (*world, *widgetInventory) {
 	return w, inventory
 }
 
+// startWithUnlistableWidgets must run in a synctest bubble. The watch of widgets was postponed, and its first list fails.
+func startWithUnlistableWidgets(t *testing.T) *world {
+	handlers := utilruntime.ErrorHandlers // The default handlers pace themselves by the real clock.
+	utilruntime.ErrorHandlers = nil
+	t.Cleanup(func() { utilruntime.ErrorHandlers = handlers })
+	w, inventory := startWithUnusedWidgets(t)
+	w.client.PrependReactor("list", "widgets", func(clienttesting.Action) (bool, apiruntime.Object, error) {
+		return true, nil, apierrors.NewServiceUnavailable("the conversion webhook is down")
+	})
+	inventory.used.Store(true)
+	close(inventory.wake)
+	synctest.Wait()
+	return w
+}
+
 func (w *world) requested(verb, resource string) bool {
 	return slices.ContainsFunc(w.client.Actions(), func(a clienttesting.Action) bool { return a.Matches(verb, resource) })
 }
@@ -116,16 +131,7 @@ func TestUnusedResource_OwnerIsDeletedBeforeItsWatchStarts(t *testing.T) {
 
 func TestUnusedResource_FailingFirstListDelaysOnlyRelatedObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		handlers := utilruntime.ErrorHandlers // The default handlers pace themselves by the real clock.
-		utilruntime.ErrorHandlers = nil
-		t.Cleanup(func() { utilruntime.ErrorHandlers = handlers })
-		w, inventory := startWithUnusedWidgets(t)
-		w.client.PrependReactor("list", "widgets", func(clienttesting.Action) (bool, apiruntime.Object, error) {
-			return true, nil, apierrors.NewServiceUnavailable("the conversion webhook is down")
-		})
-		inventory.used.Store(true)
-		close(inventory.wake)
-		synctest.Wait()
+		w := startWithUnlistableWidgets(t)
 		must(t, w.client.Tracker().Add(pod("unrelated", owner("Pod", "gone"))))
 		must(t, w.client.Tracker().Add(pod("related", owner("Widget", "gone"))))
 		if time.Sleep(time.Second); w.names(t, pods) != "related top" {
@@ -133,6 +139,21 @@ func TestUnusedResource_FailingFirstListDelaysOnlyRelatedObjects(t *testing.T) {
 		}
 		if time.Sleep(syncTimeout); w.names(t, pods) != "top" {
 			t.Errorf("got the pods %q after the timeout, want both collected", w.names(t, pods))
+		}
+	})
+}
+
+func TestUnusedResource_OwnerIsDeletedWithoutEverBeingListed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startWithUnlistableWidgets(t)
+		must(t, w.client.Tracker().Add(item("example.com/v1", "Widget", "ns", "unseen")))
+		must(t, w.client.Tracker().Add(pod("dependent", owner("Widget", "unseen"))))
+		if time.Sleep(syncTimeout + time.Second); w.names(t, pods) != "dependent top" {
+			t.Fatalf("got the pods %q, want the dependent kept while its owner exists", w.names(t, pods))
+		}
+		must(t, w.client.Tracker().Delete(widgets, "ns", "unseen"))
+		if time.Sleep(unobservedOwnerRecheck); w.names(t, pods) != "top" {
+			t.Errorf("got the pods %q, want the dependent collected", w.names(t, pods))
 		}
 	})
 }
