@@ -24,3 +24,13 @@ func TestAllRun_NeedsTheVersionOfEveryMember(t *testing.T) {
 		}
 	}
 }
+
+func TestAllRun_TrustsAnUnstampedVersionOnlyOnASinglePeer(t *testing.T) {
+	dev := raftfsm.Member{Version: "dev", Voter: true}
+	if !allRun("dev", []raftfsm.Member{dev}) {
+		t.Error("got false for a single peer, want true")
+	}
+	if allRun("dev", []raftfsm.Member{dev, dev}) {
+		t.Error("got true for two builds of unknown commits, want false")
+	}
+}
