@@ -1,116 +1,68 @@
-// Package applyjson decodes the body of a server-side apply without a YAML parser.
+// Package applyjson keeps the body of a server-side apply from being parsed as YAML.
 //
-// Clients send JSON, which upstream parses twice as YAML. Not all JSON means the same in YAML, so this package accepts only
-// the part that does, and leaves everything else to upstream.
+// Clients send JSON, which upstream's handler parses twice as YAML. It gets a stub instead, which has only the kind of the
+// object. The field manager checks that kind and calls its type converter, which must fill the stub with the content.
 package applyjson
 
 import (
 	"bytes"
-	"encoding/json/jsontext"
-	"errors"
+	"crypto/rand"
+	"fmt"
 	"io"
-	"unicode/utf8"
+	"net/http"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/jsonobject"
 )
 
-// maxKeyBytes is below the 1,024 characters after which a YAML parser no longer looks for the colon of a key.
-const maxKeyBytes = 1000
+// stubKey marks a stub. It is random, so that no object of a client has it.
+var stubKey = rand.Text()
 
-var errUnsupported = errors.New("the JSON may have another meaning in YAML")
-
-// Decode returns the object that upstream's strict YAML decoder returns for body. It returns false if that decoder could
-// fail or return something else. The caller must have checked the input limits.
-func Decode(body []byte) (map[string]any, bool) {
-	if !hasOnlyCommonCharacters(body) {
-		return nil, false
-	}
-	d := decoder{jsontext.NewDecoder(bytes.NewBuffer(body)), body} // It refuses duplicate keys.
-	value, err := d.readValue()
-	if err != nil {
-		return nil, false
-	}
-	if _, err := d.ReadToken(); !errors.Is(err, io.EOF) {
-		return nil, false
-	}
-	object, ok := value.(map[string]any)
-	return object, ok
+// Body is a request body that a stub has replaced.
+type Body struct {
+	Text    []byte
+	Content map[string]any
 }
 
-// hasOnlyCommonCharacters excludes what YAML forbids or treats as a line break, and two escapes that it does not have:
-// the slash and UTF-16 surrogates.
-func hasOnlyCommonCharacters(body []byte) bool {
-	for i := 0; i < len(body); i++ {
-		switch c := body[i]; {
-		case c == '\\':
-			i++
-			if rest := body[i:]; len(rest) < 2 || rest[0] == '/' || rest[0] == 'u' && (rest[1] == 'd' || rest[1] == 'D') {
-				return false
-			}
-		case c >= ' ' && c <= '~', c == '\n':
-		default:
-			r, size := utf8.DecodeRune(body[i:])
-			if r < 0xa0 || r == 0x2028 || r == 0x2029 || r == 0xfeff || r >= utf8.RuneError && r <= 0xffff {
-				return false
-			}
-			i += size - 1
-		}
+// Replace gives req a stub in the place of its whole body, which is text. It returns nil and leaves req alone if upstream
+// has to parse or refuse the body. The handler records the stub in the audit event, so the caller must prevent or correct that.
+func Replace(req *http.Request, text []byte, kind schema.GroupVersionKind) *Body {
+	apiVersion := kind.GroupVersion().String()
+	stub := fmt.Appendf(nil, "{\"apiVersion\":%q,\"kind\":%q,%q:0}\n---\n", apiVersion, kind.Kind, stubKey)
+	if len(text) < len(stub) {
+		return nil
 	}
-	return true
+	content, err := jsonobject.ParseAsYAML(text)
+	if err != nil || content["apiVersion"] != apiVersion || content["kind"] != kind.Kind {
+		return nil
+	}
+	metadata, _ := content["metadata"].(map[string]any)
+	if _, hasEntries := metadata["managedFields"]; hasEntries {
+		return nil
+	}
+	// The padding keeps the metric of body sizes right. It is a second YAML document, which the handler does not read.
+	req.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(stub), io.LimitReader(spaces{}, int64(len(text)-len(stub)))), req.Body}
+	return &Body{Text: text, Content: content}
 }
 
-type decoder struct {
-	*jsontext.Decoder
-	body []byte
+// Fill gives the stub the content of the body, and leaves any other object alone. b may be nil. It changes the stub itself,
+// because later steps of the field manager read the same object.
+func (b *Body) Fill(object *unstructured.Unstructured) {
+	if _, isStub := object.Object[stubKey]; isStub && b != nil {
+		object.Object = b.Content
+	}
 }
 
-func (d decoder) readValue() (any, error) {
-	token, err := d.ReadToken()
-	if err != nil {
-		return nil, err
-	}
-	switch token.Kind() {
-	case '{':
-		return d.readObject()
-	case '[':
-		return d.readArray()
-	case '"':
-		return token.String(), nil
-	case '0':
-		return token.Int() // It fails for other numbers, some of which YAML turns into integers or strings.
-	case 't', 'f':
-		return token.Bool(), nil
-	}
-	return nil, nil
-}
+type spaces struct{}
 
-func (d decoder) readObject() (map[string]any, error) {
-	object := map[string]any{}
-	for d.PeekKind() != '}' {
-		start := d.InputOffset()
-		token, err := d.ReadToken()
-		if err != nil {
-			return nil, err
-		}
-		key, end := token.String(), d.InputOffset()
-		if end-start > maxKeyBytes || !bytes.HasPrefix(d.body[end:], []byte(":")) || key == "<<" {
-			return nil, errUnsupported
-		}
-		if object[key], err = d.readValue(); err != nil {
-			return nil, err
-		}
+func (spaces) Read(p []byte) (int, error) {
+	for i := range p {
+		p[i] = ' '
 	}
-	_, err := d.ReadToken()
-	return object, err
-}
-
-func (d decoder) readArray() ([]any, error) {
-	array := []any{}
-	for d.PeekKind() != ']' {
-		item, err := d.readValue()
-		if err != nil {
-			return nil, err
-		}
-		array = append(array, item)
-	}
-	_, err := d.ReadToken()
-	return array, err
+	return len(p), nil
 }

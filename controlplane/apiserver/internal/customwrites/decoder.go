@@ -6,6 +6,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/jsonobject"
 )
 
 // decoder wraps one of upstream's decoders for a version of a custom resource, which prune and default what they parse.
@@ -37,16 +39,16 @@ func (d decoder) Decode(data []byte, defaults *schema.GroupVersionKind, into run
 }
 
 func (d decoder) decodeContent(data []byte) (map[string]any, bool) {
-	doc, err := parse(data)
-	if err != nil || !hasKind(doc.content, d.kind) || mayBeList(doc.content) {
+	doc, err := jsonobject.Parse(data)
+	if err != nil || !hasKind(doc.Content, d.kind) || mayBeList(doc.Content) {
 		return nil, false
 	}
 	whole := d.unchanged.keyOfText("document", data)
 	if whole.hasPassed() {
-		return doc.content, true
+		return doc.Content, true
 	}
 	content, ok := d.decodeNewMembers(doc)
-	if ok && identical(content, doc.content) {
+	if ok && identical(content, doc.Content) {
 		whole.recordPass(0)
 	}
 	return content, ok
@@ -63,31 +65,31 @@ func mayBeList(content map[string]any) bool {
 }
 
 // decodeNewMembers lets upstream decode the members that are not known to stay unchanged, and adds the others.
-func (d decoder) decodeNewMembers(doc document) (map[string]any, bool) {
+func (d decoder) decodeNewMembers(doc jsonobject.Document) (map[string]any, bool) {
 	rest := newValueEncoder()
 	defer rest.release()
 	var known []string
 	unknown := map[string]checkKey{}
 	var sets []map[string]any
 	rest.output = append(rest.output, '{')
-	for _, m := range doc.members {
-		value, isObject := doc.content[m.name].(map[string]any)
-		if isObject && !isHeaderField(m.name) {
-			key := d.unchanged.keyOfText("member", m.text)
+	for _, m := range doc.Members {
+		value, isObject := doc.Content[m.Name].(map[string]any)
+		if isObject && !isHeaderField(m.Name) {
+			key := d.unchanged.keyOfText("member", m.Text)
 			if key.hasPassed() {
-				known = append(known, m.name)
+				known = append(known, m.Name)
 				continue
 			}
-			unknown[m.name] = key
+			unknown[m.Name] = key
 		}
-		if isObject && m.name == "metadata" {
+		if isObject && m.Name == "metadata" {
 			value, sets = withoutFieldSets(value)
 			rest.output = append(rest.output, `"metadata":`...)
 			if err := rest.appendValue(value, 1); err != nil {
 				return nil, false
 			}
 		} else {
-			rest.output = append(rest.output, m.text...)
+			rest.output = append(rest.output, m.Text...)
 		}
 		rest.output = append(rest.output, ',')
 	}
@@ -102,12 +104,12 @@ func (d decoder) decodeNewMembers(doc document) (map[string]any, bool) {
 		return nil, false
 	}
 	for name, key := range unknown {
-		if identical(decoded.Object[name], doc.content[name]) {
+		if identical(decoded.Object[name], doc.Content[name]) {
 			key.recordPass(0)
 		}
 	}
 	for _, name := range known {
-		decoded.Object[name] = doc.content[name]
+		decoded.Object[name] = doc.Content[name]
 	}
 	return decoded.Object, true
 }

@@ -4,8 +4,8 @@
 // fields to JSON about ten times, and validates and compares the whole object, however little has changed. This package
 // runs upstream's handlers, registry, field manager and validators, and gives them less to do:
 //
-//   - JSON is parsed and encoded without reflection (parse.go, encode.go).
-//   - The JSON of a server-side apply is not parsed as YAML (applybody.go).
+//   - JSON is parsed and encoded without reflection (package jsonobject, encode.go).
+//   - The JSON of a server-side apply is not parsed as YAML (package applyjson).
 //   - A top-level field that is known to need no pruning or defaults is only parsed (decoder.go).
 //   - The field manager does not see the parts of an object that a write leaves alone (fieldmanager.go).
 //   - After admission, the sets of managed fields are replaced by short placeholders (fieldsets.go).

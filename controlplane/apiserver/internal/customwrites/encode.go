@@ -3,6 +3,7 @@ package customwrites
 import (
 	"encoding/json"
 	"encoding/json/jsontext"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -13,8 +14,14 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// maxPooledBytes keeps a rare large object from holding memory in the pool.
-const maxPooledBytes = 256 << 10
+const (
+	// maxPooledBytes keeps a rare large object from holding memory in the pool.
+	maxPooledBytes = 256 << 10
+	// maxDepth is the nesting depth beyond which a value is left to upstream.
+	maxDepth = 200
+)
+
+var errTooDeep = errors.New("the value is nested too deeply")
 
 // jsonEncoder writes the same bytes as the compact JSON encoder that it wraps.
 type jsonEncoder struct{ runtime.Encoder }
@@ -56,7 +63,7 @@ func (e *valueEncoder) release() {
 
 func (e *valueEncoder) appendValue(value any, depth int) error {
 	if depth > maxDepth {
-		return errUnsupported
+		return errTooDeep
 	}
 	switch value := value.(type) {
 	case string:

@@ -102,7 +102,7 @@ type applyConverter struct {
 // ObjectToTyped is called for the patch first. Only the live object may have duplicates.
 func (c *applyConverter) ObjectToTyped(object runtime.Object, options ...typed.ValidationOptions) (*typed.TypedValue, error) {
 	if custom, ok := object.(*unstructured.Unstructured); ok {
-		c.applyBody.fill(custom)
+		c.applyBody.Fill(custom)
 	}
 	content := contentOf(object)
 	if !slices.Contains(options, typed.AllowDuplicates) {

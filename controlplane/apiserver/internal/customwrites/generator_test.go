@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/jsonobject"
 )
 
 // fields has values, as JSON, for the fields of testdata/schema.yaml. Few values make parts repeat between requests.
@@ -146,8 +148,8 @@ func (g *generator) newCall() call {
 		g.edit(object, "", 12)
 	case n < 18:
 		c.method = http.MethodPut
-		if live, err := parse(g.current(c.path)); err == nil && live.content["kind"] == "Widget" {
-			object = live.content
+		if live, err := jsonobject.Parse(g.current(c.path)); err == nil && live.Content["kind"] == "Widget" {
+			object = live.Content
 			delete(object["metadata"].(map[string]any), "uid") // It differs between the servers.
 		}
 		g.edit(object, prefix, 2)

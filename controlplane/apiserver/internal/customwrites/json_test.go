@@ -5,11 +5,9 @@ import (
 	"encoding/json"
 	"math"
 	"math/rand/v2"
-	"reflect"
 	"testing"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	kjson "sigs.k8s.io/json"
 )
 
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
@@ -59,45 +57,6 @@ func TestJSONEncoder_MatchesUpstream(t *testing.T) {
 		if got.String() != want.String() || (gotErr == nil) != (wantErr == nil) {
 			t.Fatalf("got %s (%v), want %s (%v)", &got, gotErr, &want, wantErr)
 		}
-	}
-}
-
-func TestParse_MatchesUpstreamOrFails(t *testing.T) {
-	r := rand.New(rand.NewPCG(2, 2))
-	parsed := 0
-	for range 5000 {
-		text, err := json.MarshalIndent(randomMap(r, 3), "", pick(r, "", " "))
-		if err != nil {
-			t.Fatal(err)
-		}
-		isDamaged := r.IntN(2) == 0
-		if isDamaged {
-			at := r.IntN(len(text) + 1)
-			insertion := pick(r, "", ",", "}", "]", `"`, `"a":1,`, `"a":1,"\u0061":2,`, `\ud800`, `\/`, "\xff", "-", "0", ".0", "e999", "99999999999999999999", "{}")
-			text = []byte(string(text[:at]) + insertion + string(text[min(at+r.IntN(2), len(text)):]))
-		}
-		original := bytes.Clone(text)
-		doc, err := parse(text)
-		if !bytes.Equal(text, original) {
-			t.Fatalf("parsing has changed its input %s", original)
-		}
-		if err != nil {
-			continue
-		}
-		parsed++
-		var want map[string]any
-		if strictErrs, err := kjson.UnmarshalStrict(text, &want); err != nil || len(strictErrs) > 0 || !reflect.DeepEqual(doc.content, want) {
-			t.Fatalf("%s: got %#v, want %#v (%v, %v)", text, doc.content, want, err, strictErrs)
-		}
-		for _, m := range doc.members {
-			alone, err := parse([]byte("{" + string(m.text) + "}"))
-			if err != nil || !identical(alone.content, map[string]any{m.name: want[m.name]}) {
-				t.Fatalf("%s: got the text %s for the member %q (%v)", text, m.text, m.name, err)
-			}
-		}
-	}
-	if parsed < 2000 {
-		t.Errorf("got %d parsed inputs, want at least 2000", parsed)
 	}
 }
 

@@ -25,6 +25,9 @@ import (
 	"k8s.io/apiserver/pkg/util/feature"
 	"k8s.io/kube-openapi/pkg/validation/spec"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/applyjson"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/requestlimits"
 )
 
 // route serves the writes to one version of a custom resource, or to its status. It is immutable.
@@ -113,8 +116,10 @@ func (r *route) serve(response http.ResponseWriter, req *http.Request, info *req
 	w := newWrite(r)
 	scope := r.scope
 	isApply := info.Verb == "patch" && strings.HasPrefix(req.Header.Get("Content-Type"), "application/apply-patch")
-	if isApply {
-		req, w.applyBody = r.replaceApplyBody(req)
+	if isApply && req.Header.Get("Content-Type") == string(types.ApplyYAMLPatchType) {
+		if text, complete := requestlimits.PeekBody(req, scope.MaxRequestBodyBytes); complete {
+			w.applyBody = applyjson.Replace(req, text, scope.Kind)
+		}
 	}
 	fieldManager, err := w.newFieldManager(isApply)
 	if err != nil {

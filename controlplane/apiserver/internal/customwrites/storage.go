@@ -12,6 +12,8 @@ import (
 	"k8s.io/apiserver/pkg/storage/storagebackend"
 	"k8s.io/apiserver/pkg/storage/storagebackend/factory"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/jsonobject"
 )
 
 // WithFastCodec returns a getter for the storage of custom resources whose codec gives the same results at a lower cost.
@@ -54,16 +56,16 @@ func (d storedJSONDecoder) Decode(data []byte, defaults *schema.GroupVersionKind
 	if into != nil && !isCustom {
 		return d.upstream.Decode(data, defaults, into)
 	}
-	doc, err := parse(data)
-	parsed := &unstructured.Unstructured{Object: doc.content}
+	doc, err := jsonobject.Parse(data)
+	parsed := &unstructured.Unstructured{Object: doc.Content}
 	kind := parsed.GroupVersionKind()
-	if err != nil || kind.Kind == "" || mayBeList(doc.content) {
+	if err != nil || kind.Kind == "" || mayBeList(doc.Content) {
 		return d.upstream.Decode(data, defaults, into)
 	}
 	if target == nil {
 		return parsed, &kind, nil
 	}
-	target.Object = doc.content
+	target.Object = doc.Content
 	return target, &kind, nil
 }
 

@@ -12,6 +12,8 @@ import (
 	"k8s.io/apiserver/pkg/registry/generic/registry"
 	"k8s.io/apiserver/pkg/registry/rest"
 	"sigs.k8s.io/structured-merge-diff/v6/typed"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/applyjson"
 )
 
 // write is the registry of one request: a copy of upstream's, whose callbacks share the request's state.
@@ -20,7 +22,7 @@ type write struct {
 	route  *route
 	hidden hiddenFieldSets
 	// applyBody is nil unless the handler has got a stub as the request's body.
-	applyBody *applyBody
+	applyBody *applyjson.Body
 	// live and updated are the objects of the current attempt to update. A conflict in the store causes another attempt.
 	live, updated runtime.Object
 }
@@ -47,7 +49,7 @@ func (w *write) Update(ctx context.Context, name string, info rest.UpdatedObject
 	admitUpdate rest.ValidateObjectUpdateFunc, mayCreate bool, options *metav1.UpdateOptions,
 ) (runtime.Object, bool, error) {
 	if w.applyBody != nil {
-		audit.LogRequestPatch(ctx, w.applyBody.text) // The handler has just recorded the stub.
+		audit.LogRequestPatch(ctx, w.applyBody.Text) // The handler has just recorded the stub.
 	}
 	// Validating admission is the registry's last step before it stores or deletes the object. It gets copies.
 	restoreAndAdmit := func(ctx context.Context, updated, live runtime.Object) error {

@@ -2,9 +2,6 @@ package writeroutes
 
 import (
 	"bytes"
-	"crypto/rand"
-	"fmt"
-	"io"
 	"net/http"
 	"reflect"
 	"slices"
@@ -12,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/managedfields"
 	auditinternal "k8s.io/apiserver/pkg/apis/audit"
 	"k8s.io/apiserver/pkg/audit"
@@ -23,9 +19,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/applyjson"
 )
 
-// stubKey marks a stub. It is random, so that no object of a client has it.
-var stubKey = rand.Text()
-
 // newApplyShortcut gives scope a field manager for this request.
 func (r *resource) newApplyShortcut(req *http.Request, body []byte, scope *handlers.RequestScope) shortcut {
 	converter := &applyConverter{TypeConverter: r.converter}
@@ -33,62 +26,30 @@ func (r *resource) newApplyShortcut(req *http.Request, body []byte, scope *handl
 	if err != nil {
 		return nil
 	}
-	scope.FieldManager, converter.config = manager, replaceBody(req, body, scope.Kind)
-	if converter.config == nil {
+	scope.FieldManager = manager
+	if audit.AuditContextFrom(req.Context()).GetEventLevel().GreaterOrEqual(auditinternal.LevelRequest) {
+		return nil // The audit event would have the stub.
+	}
+	if converter.body = applyjson.Replace(req, body, scope.Kind); converter.body == nil {
 		return nil
 	}
-	if _, hasHollowItem := inspectItems(converter.config); hasHollowItem {
+	if _, hasHollowItem := inspectItems(converter.body.Content); hasHollowItem {
 		return nil
 	}
 	return applyShortcut{r}
-}
-
-// replaceBody decodes a JSON body and replaces it with a stub that has only the kind, because the handler parses the body as
-// YAML twice. It returns nil and keeps the body if more than the kind is read before applyConverter acts, as by the audit log.
-func replaceBody(req *http.Request, body []byte, kind schema.GroupVersionKind) (config map[string]any) {
-	apiVersion := kind.GroupVersion().String()
-	stub := fmt.Appendf(nil, "{\"apiVersion\":%q,\"kind\":%q,%q:0}\n---\n", apiVersion, kind.Kind, stubKey)
-	if len(body) < len(stub) || audit.AuditContextFrom(req.Context()).GetEventLevel().GreaterOrEqual(auditinternal.LevelRequest) {
-		return nil
-	}
-	config, ok := applyjson.Decode(body)
-	if !ok || config["apiVersion"] != apiVersion || config["kind"] != kind.Kind {
-		return nil
-	}
-	metadata, _ := config["metadata"].(map[string]any)
-	if _, hasEntries := metadata["managedFields"]; hasEntries {
-		return nil
-	}
-	// The padding keeps the metric of body sizes right. It is a second YAML document, which the handler does not read.
-	req.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(stub), io.LimitReader(spaces{}, int64(len(body)-len(stub)))), req.Body}
-	return config
-}
-
-type spaces struct{}
-
-func (spaces) Read(p []byte) (int, error) {
-	for i := range p {
-		p[i] = ' '
-	}
-	return len(p), nil
 }
 
 // applyConverter puts the decoded body in the place of its stub. It also leaves the managed fields out of the live object,
 // because the merge would convert them several times, and the field manager replaces them afterwards.
 type applyConverter struct {
 	managedfields.TypeConverter
-	config map[string]any // nil if the body was not replaced
+	body *applyjson.Body // nil if the body was not replaced
 }
 
 func (c *applyConverter) ObjectToTyped(o runtime.Object, options ...typed.ValidationOptions) (*typed.TypedValue, error) {
 	switch converted := o.(type) {
 	case *unstructured.Unstructured:
-		if c.config != nil && converted.Object[stubKey] != nil {
-			converted.Object = c.config // Later steps of the field manager read the same object.
-		}
+		c.body.Fill(converted)
 	case object:
 		if !slices.ContainsFunc(converted.GetManagedFields(), mayOwnManagedFields) {
 			o = withManagedFields(converted, nil)

@@ -1,4 +1,8 @@
-package customwrites
+// Package jsonobject parses a JSON object into nested maps, without reflection.
+//
+// It gives the same result as one of upstream's decoders, or fails. The caller then runs that decoder, so every error that
+// a client sees is upstream's own.
+package jsonobject
 
 import (
 	"bytes"
@@ -14,40 +18,43 @@ const maxDepth = 200
 // errUnsupported is for input that upstream may treat specially.
 var errUnsupported = errors.New("the JSON is left to upstream's codec")
 
-// document is a parsed JSON object.
-type document struct {
-	content map[string]any
-	members []member // in the order of the input
+// Document is a parsed JSON object.
+type Document struct {
+	Content map[string]any
+	Members []Member // in the order of the input
 }
 
-// member is a top-level field of a document.
-type member struct {
-	name string
-	text []byte // the name and the value, as a slice of the input
+// Member is a top-level field of a Document.
+type Member struct {
+	Name string
+	Text []byte // the name and the value, as a slice of the input
 }
 
-// parse returns the same content as upstream's decoder. It fails for invalid JSON, duplicate names and invalid UTF-8.
-func parse(data []byte) (document, error) {
+// Parse returns the same content as upstream's JSON decoder. It fails for invalid JSON, duplicate names and invalid UTF-8.
+func Parse(data []byte) (Document, error) { return parse(data, false) }
+
+func parse(data []byte, asYAML bool) (Document, error) {
 	// The maps reveal duplicate names at no cost.
-	p := parser{tokens: jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true)), data: data, text: string(data)}
+	p := parser{tokens: jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true)), data: data, text: string(data), asYAML: asYAML}
 	if p.tokens.PeekKind() != jsontext.KindBeginObject {
-		return document{}, errUnsupported
+		return Document{}, errUnsupported
 	}
 	content, err := p.readObject(0)
 	if err != nil {
-		return document{}, err
+		return Document{}, err
 	}
 	if _, err := p.tokens.ReadToken(); !errors.Is(err, io.EOF) {
-		return document{}, errUnsupported
+		return Document{}, errUnsupported
 	}
-	return document{content: content, members: p.members}, nil
+	return Document{Content: content, Members: p.members}, nil
 }
 
 type parser struct {
 	tokens  *jsontext.Decoder
 	data    []byte
 	text    string // a copy of data, of which the map keys are substrings
-	members []member
+	asYAML  bool   // refuses the numbers and keys that have another meaning in YAML
+	members []Member
 }
 
 func (p *parser) readValue(depth int) (any, error) {
@@ -72,6 +79,9 @@ func (p *parser) readValue(depth int) (any, error) {
 		if integer, err := strconv.ParseInt(string(raw), 10, 64); err == nil {
 			return integer, nil
 		}
+		if p.asYAML { // YAML turns some of the other numbers into integers or strings.
+			return nil, errUnsupported
+		}
 		return strconv.ParseFloat(string(raw), 64)
 	case jsontext.KindTrue, jsontext.KindFalse:
 		return kind == jsontext.KindTrue, nil
@@ -89,6 +99,9 @@ func (p *parser) readObject(depth int) (map[string]any, error) {
 		if err != nil {
 			return nil, err
 		}
+		if p.asYAML && !isPlainYAMLKey(name, p.data[start:], int(p.tokens.InputOffset())-start) {
+			return nil, errUnsupported
+		}
 		value, err := p.readValue(depth + 1)
 		if err != nil {
 			return nil, err
@@ -97,7 +110,7 @@ func (p *parser) readObject(depth int) (map[string]any, error) {
 			return nil, errUnsupported
 		}
 		if depth == 0 {
-			p.members = append(p.members, member{name: name, text: p.data[start:p.tokens.InputOffset()]})
+			p.members = append(p.members, Member{Name: name, Text: p.data[start:p.tokens.InputOffset()]})
 		}
 	}
 	_, err := p.tokens.ReadToken()

@@ -1,12 +1,14 @@
-package applyjson
+package jsonobject
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"reflect"
 	"strings"
 	"testing"
 
 	"k8s.io/apimachinery/pkg/util/yaml"
+	kjson "sigs.k8s.io/json"
 )
 
 // Each list has its common choices first.
@@ -63,7 +65,7 @@ func (g generator) value(depth int) string {
 	return g.space() + value + g.space()
 }
 
-func TestDecode_MatchesStrictYAML(t *testing.T) {
+func TestParseAsYAML_MatchesStrictYAML(t *testing.T) {
 	const seeds = 10_000
 	accepted := 0
 	for seed := range uint64(seeds) {
@@ -72,8 +74,8 @@ func TestDecode_MatchesStrictYAML(t *testing.T) {
 		if g.IntN(20) == 0 {
 			body = body[:g.IntN(len(body))]
 		}
-		got, ok := Decode(body)
-		if !ok {
+		got, err := ParseAsYAML(body)
+		if err != nil {
 			continue
 		}
 		accepted++
@@ -84,5 +86,41 @@ func TestDecode_MatchesStrictYAML(t *testing.T) {
 	}
 	if accepted < seeds/2 || accepted == seeds {
 		t.Errorf("got %d of %d bodies accepted, want most but not all", accepted, seeds)
+	}
+}
+
+func TestParse_MatchesStrictJSON(t *testing.T) {
+	const seeds = 5000
+	insertions := []string{"", ",", "}", "]", `"`, `"a":1,`, `"a":1,"\u0061":2,`, `\ud800`, `\/`, "\xff", "-", "0", ".0", "e999", "99999999999999999999", "{}"}
+	accepted := 0
+	for seed := range uint64(seeds) {
+		g := generator{rand.New(rand.NewPCG(seed, 1))}
+		text := `{"number":` + g.pick(scalars, len(scalars)) + `,"nested":` + g.object(3) + "," + g.text() + ":" + g.value(2) + "}"
+		if g.IntN(2) == 0 {
+			at := g.IntN(len(text) + 1)
+			text = text[:at] + g.pick(insertions, len(insertions)) + text[min(at+g.IntN(2), len(text)):]
+		}
+		data := []byte(text)
+		got, err := Parse(data)
+		if !bytes.Equal(data, []byte(text)) {
+			t.Fatalf("parsing has changed its input %s", text)
+		}
+		if err != nil {
+			continue
+		}
+		accepted++
+		var want map[string]any
+		if strictErrs, err := kjson.UnmarshalStrict(data, &want); err != nil || len(strictErrs) > 0 || !reflect.DeepEqual(got.Content, want) {
+			t.Fatalf("%s: got %#v, want %#v (%v, %v)", text, got.Content, want, err, strictErrs)
+		}
+		for _, m := range got.Members {
+			alone, err := Parse([]byte("{" + string(m.Text) + "}"))
+			if err != nil || !reflect.DeepEqual(alone.Content, map[string]any{m.Name: want[m.Name]}) {
+				t.Fatalf("%s: got the text %s for the member %q (%v)", text, m.Text, m.Name, err)
+			}
+		}
+	}
+	if accepted < seeds*2/5 || accepted == seeds {
+		t.Errorf("got %d of %d inputs accepted, want at least two fifths but not all", accepted, seeds)
 	}
 }
