@@ -1,14 +1,14 @@
 package apiserver
 
 import (
-	"errors"
 	"fmt"
-	"reflect"
+	"net/http"
 
 	listers "k8s.io/apiextensions-apiserver/pkg/client/listers/apiextensions/v1"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/openapidocs"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/unexported"
 )
 
 // replaceCRDOpenAPI lets openapidocs serve the OpenAPI v3 documents of CRDs. It must run after PrepareRun, which installs
@@ -31,21 +31,8 @@ func (s *Server) replaceCRDOpenAPI() error {
 // crdListerOf returns the lister of upstream's handler of custom resources. Upstream does not export its informer, and a
 // second one would decode and hold every CRD again.
 func crdListerOf(extensions *genericapiserver.GenericAPIServer) (listers.CustomResourceDefinitionLister, error) {
-	errChanged := errors.New("upstream's handler of custom resources has an unexpected type")
-	handlers := reflect.ValueOf(extensions.Handler.NonGoRestfulMux).Elem().FieldByName("pathToHandler")
-	if handlers.Kind() != reflect.Map {
-		return nil, errChanged
-	}
-	handler := handlers.MapIndex(reflect.ValueOf("/apis"))
-	for handler.Kind() == reflect.Interface || handler.Kind() == reflect.Pointer {
-		handler = handler.Elem()
-	}
-	if handler.Kind() != reflect.Struct || !handler.CanAddr() {
-		return nil, errChanged
-	}
-	field := handler.FieldByName("crdLister")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[listers.CustomResourceDefinitionLister]() {
-		return nil, errChanged
-	}
-	return *(*listers.CustomResourceDefinitionLister)(field.Addr().UnsafePointer()), nil
+	var r unexported.Reader
+	handler := unexported.Field[map[string]http.Handler](&r, extensions.Handler.NonGoRestfulMux, "pathToHandler")["/apis"]
+	lister := unexported.Field[listers.CustomResourceDefinitionLister](&r, handler, "crdLister")
+	return lister, r.Err
 }

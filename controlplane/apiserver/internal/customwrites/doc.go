@@ -18,6 +18,6 @@
 // These shortcuts only ever accept. If input is unusual, or would cause an error or a warning, upstream's code processes
 // all of it and gives its own answer.
 //
-// Upstream does not export what it builds for a CRD, so unexported.go reads it by reflection. This package changes only
+// Upstream does not export what it builds for a CRD, so package unexported reads it by reflection. This package changes only
 // its own copies.
 package customwrites

@@ -17,6 +17,8 @@ import (
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/endpoints/request"
 	"k8s.io/apiserver/pkg/server/mux"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/unexported"
 )
 
 const (
@@ -49,16 +51,16 @@ type routesKey struct {
 
 // Install wraps the handler of custom resources in the mux of the apiextensions server, which must not be serving yet.
 func Install(paths *mux.PathRecorderMux) error {
-	var r fieldReader
-	upstream := readField[map[string]http.Handler](&r, paths, "prefixToHandler")[pathPrefix]
+	var r unexported.Reader
+	upstream := unexported.Field[map[string]http.Handler](&r, paths, "prefixToHandler")[pathPrefix]
 	h := &handler{
 		upstream:     upstream,
-		crds:         readField[listers.CustomResourceDefinitionLister](&r, upstream, "crdLister"),
-		admission:    readField[admissionChain](&r, upstream, "admission"),
-		servingInfos: readField[*atomic.Value](&r, upstream, "customStorage"),
+		crds:         unexported.Field[listers.CustomResourceDefinitionLister](&r, upstream, "crdLister"),
+		admission:    unexported.Field[admissionChain](&r, upstream, "admission"),
+		servingInfos: unexported.Field[*atomic.Value](&r, upstream, "customStorage"),
 	}
-	if r.err != nil {
-		return fmt.Errorf("find the handler of custom resources: %w", r.err)
+	if r.Err != nil {
+		return fmt.Errorf("find the handler of custom resources: %w", r.Err)
 	}
 	paths.Unregister(pathPrefix)
 	paths.HandlePrefix(pathPrefix, h)

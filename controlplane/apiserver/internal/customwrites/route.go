@@ -28,6 +28,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/applyjson"
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/requestlimits"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/unexported"
 )
 
 // route serves the writes to one version of a custom resource, or to its status. It is immutable.
@@ -54,34 +55,34 @@ type routes map[string]*route
 // newRoutes builds the routes of one version from what upstream has built to serve a CRD. That may be an older
 // definition than the current one, so the result is empty if it does not serve the version without a warning.
 func newRoutes(servingInfo any, version string, admission admissionChain) (routes, error) {
-	var r fieldReader
-	definition := readField[*apiextensionsv1.CustomResourceDefinitionSpec](&r, servingInfo, "spec")
-	storages := readField[map[string]customresource.CustomResourceStorage](&r, servingInfo, "storages")
-	scope := readField[map[string]*handlers.RequestScope](&r, servingInfo, "requestScopes")[version]
-	if r.err != nil || currentVersion(definition, version) == nil {
-		return nil, r.err
+	var r unexported.Reader
+	definition := unexported.Field[*apiextensionsv1.CustomResourceDefinitionSpec](&r, servingInfo, "spec")
+	storages := unexported.Field[map[string]customresource.CustomResourceStorage](&r, servingInfo, "storages")
+	scope := unexported.Field[map[string]*handlers.RequestScope](&r, servingInfo, "requestScopes")[version]
+	if r.Err != nil || currentVersion(definition, version) == nil {
+		return nil, r.Err
 	}
 	store := storages[version].CustomResource.Store
 	if _, ok := store.UpdateStrategy.(rest.DeclarativeValidationStrategy); ok {
 		return nil, errors.New("the strategy has declarative validation, which its wrapper would hide")
 	}
 	strategy := store.CreateStrategy
-	structural := readField[*structuralschema.Structural](&r, strategy, "structuralSchema")
+	structural := unexported.Field[*structuralschema.Structural](&r, strategy, "structuralSchema")
 	if structural != nil && structural.XMapType != nil { // An apply replaces every field of an atomic object.
 		return nil, nil
 	}
 	remaining := customresource.NewStrategy(scope.Typer, strategy.NamespaceScoped(), scope.Kind, nil, nil, listsAndEmbeddedResources(structural),
-		readField[*apiextensions.CustomResourceSubresourceStatus](&r, strategy, "status"),
-		readField[*apiextensions.CustomResourceSubresourceScale](&r, strategy, "scale"), nil)
+		unexported.Field[*apiextensions.CustomResourceSubresourceStatus](&r, strategy, "status"),
+		unexported.Field[*apiextensions.CustomResourceSubresourceScale](&r, strategy, "scale"), nil)
 	resource := route{
 		scope: *scope, store: store, admission: admission,
-		requests:    readField[*waitgroup.SafeWaitGroup](&r, servingInfo, "waitGroup"),
-		types:       readField[managedfields.TypeConverter](&r, scope, "FieldManager.fieldManager.fieldManager.fieldManager.typeConverter"),
+		requests:    unexported.Field[*waitgroup.SafeWaitGroup](&r, servingInfo, "waitGroup"),
+		types:       unexported.TypeConverter(&r, scope.FieldManager),
 		validTypes:  newCheck(),
 		resetFields: fieldpath.NewExcludeFilterSetMap(store.GetResetFields()),
 		validator: validator{
-			schema: readField[*spec.Schema](&r, strategy, "validator.schemaValidator.schema"),
-			rules:  withCachedSchemas(&r, readField[*cel.Validator](&r, strategy, "celValidator")),
+			schema: unexported.Field[*spec.Schema](&r, strategy, "validator.schemaValidator.schema"),
+			rules:  withCachedSchemas(&r, unexported.Field[*cel.Validator](&r, strategy, "celValidator")),
 			valid:  newCheck(),
 		},
 		remainingCreateChecks: remaining, remainingUpdateChecks: remaining,
@@ -91,13 +92,13 @@ func newRoutes(servingInfo any, version string, admission admissionChain) (route
 	if storages[version].Status != nil {
 		status := resource
 		status.scope.Subresource = "status"
-		status.store = readField[*registry.Store](&r, storages[version].Status, "store")
+		status.store = unexported.Field[*registry.Store](&r, storages[version].Status, "store")
 		status.resetFields = fieldpath.NewExcludeFilterSetMap(statusResetFields(storages))
 		status.remainingUpdateChecks = customresource.NewStatusStrategy(remaining)
 		built["status"] = &status
 	}
-	if r.err != nil {
-		return nil, r.err
+	if r.Err != nil {
+		return nil, r.Err
 	}
 	return built, nil
 }

@@ -10,13 +10,15 @@ import (
 	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel"
 	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/model"
 	"k8s.io/apiserver/pkg/cel/common"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/unexported"
 )
 
 // activationFactory gives CEL rules their variables. The second result is for the rules with an optional oldSelf.
 type activationFactory = func(schema *structuralschema.Structural, value, old any) (interpreter.Activation, interpreter.Activation)
 
 // withCachedSchemas returns a copy of upstream's compiled rules in which self has a cachedSchema. rules may be nil.
-func withCachedSchemas(r *fieldReader, rules *cel.Validator) *cel.Validator {
+func withCachedSchemas(r *unexported.Reader, rules *cel.Validator) *cel.Validator {
 	if rules == nil {
 		return nil
 	}
@@ -26,7 +28,7 @@ func withCachedSchemas(r *fieldReader, rules *cel.Validator) *cel.Validator {
 	for name, property := range rules.Properties {
 		copied.Properties[name] = *withCachedSchemas(r, &property)
 	}
-	if factory := readField[*activationFactory](r, copied, "celActivationFactory"); factory != nil {
+	if factory := unexported.Field[*activationFactory](r, copied, "celActivationFactory"); factory != nil {
 		*factory = withCachedSchema(*factory, mayReadOldValue(rules))
 	}
 	return copied

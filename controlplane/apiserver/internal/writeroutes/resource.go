@@ -1,7 +1,6 @@
 package writeroutes
 
 import (
-	"errors"
 	"net/http"
 	"reflect"
 
@@ -17,6 +16,7 @@ import (
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/requestlimits"
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/unexported"
 )
 
 // resource serves the writes of one resource or of its status.
@@ -48,9 +48,10 @@ func newResource(scope handlers.RequestScope, admit admission.Interface) (*resou
 	if deprecation.IsDeprecated(example, major, minor) {
 		return nil, nil // Its routes add a warning and other metrics.
 	}
-	r := &resource{scope: scope, registry: registry, admit: admit, converter: findTypeConverter(reflect.ValueOf(scope.FieldManager))}
-	if r.converter == nil {
-		return nil, errors.New("upstream's field manager has no type converter")
+	var fields unexported.Reader
+	r := &resource{scope: scope, registry: registry, admit: admit, converter: unexported.TypeConverter(&fields, scope.FieldManager)}
+	if fields.Err != nil {
+		return nil, fields.Err
 	}
 	empty, err := r.converter.ObjectToTyped(example)
 	if err != nil {
@@ -75,23 +76,6 @@ func newResource(scope handlers.RequestScope, admit admission.Interface) (*resou
 		r.handle(http.MethodPost, r.post)
 	}
 	return r, nil
-}
-
-// findTypeConverter returns the converter of upstream's field manager, whose schema would be costly to build again. The field
-// manager is a chain of unexported wrappers, each in the first field of the previous one.
-func findTypeConverter(value reflect.Value) managedfields.TypeConverter {
-	for value.Kind() == reflect.Pointer || value.Kind() == reflect.Interface {
-		value = value.Elem()
-	}
-	if value.Kind() != reflect.Struct || value.NumField() == 0 || !value.CanAddr() {
-		return nil
-	}
-	for _, field := range value.Fields() {
-		if field.Type() == reflect.TypeFor[managedfields.TypeConverter]() {
-			return *(*managedfields.TypeConverter)(field.Addr().UnsafePointer())
-		}
-	}
-	return findTypeConverter(value.Field(0))
 }
 
 func (r *resource) newFieldManager(converter managedfields.TypeConverter) (*managedfields.FieldManager, error) {

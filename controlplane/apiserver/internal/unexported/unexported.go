@@ -1,16 +1,20 @@
-package customwrites
+// Package unexported reads fields that upstream's types do not export. A field that was renamed or has another type gives
+// an error.
+package unexported
 
 import (
 	"fmt"
 	"reflect"
 	"strings"
+
+	"k8s.io/apimachinery/pkg/util/managedfields"
 )
 
-// fieldReader reads unexported fields of upstream's types, which must no longer be written. It keeps the first error.
-type fieldReader struct{ err error }
+// Reader reads fields, which must no longer be written. It keeps the first error.
+type Reader struct{ Err error }
 
-// readField returns the field of root at a path of names with dots between them. It follows pointers and interfaces.
-func readField[T any](r *fieldReader, root any, path string) (result T) {
+// Field returns the field of root at a path of names with dots between them. It follows pointers and interfaces.
+func Field[T any](r *Reader, root any, path string) (result T) {
 	value := reflect.ValueOf(root)
 	for name := range strings.SplitSeq(path, ".") {
 		value = exposedField(value, name)
@@ -25,10 +29,15 @@ func readField[T any](r *fieldReader, root any, path string) (result T) {
 			}
 		}
 	}
-	if r.err == nil {
-		r.err = fmt.Errorf("%T has no field %s of the type %s", root, path, reflect.TypeFor[T]())
+	if r.Err == nil {
+		r.Err = fmt.Errorf("%T has no field %s of the type %s", root, path, reflect.TypeFor[T]())
 	}
 	return result
+}
+
+// TypeConverter returns the converter of one of upstream's field managers, whose schema would be costly to build again.
+func TypeConverter(r *Reader, manager *managedfields.FieldManager) managedfields.TypeConverter {
+	return Field[managedfields.TypeConverter](r, manager, "fieldManager.fieldManager.fieldManager.typeConverter")
 }
 
 // exposedField returns the zero Value if there is no such field.
