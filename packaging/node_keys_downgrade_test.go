@@ -16,6 +16,7 @@ func TestCheckDowngrade_RefusesLaterKeysOfNoded(t *testing.T) {
 		{version: "0.3.0", file: later},
 		{version: "0.2.0", file: later, wantError: ": containerLogSyslog endedContainerLogMaxAge. "},
 		{version: "0.2.0+git20270104222146+fips", file: "containerLogSyslogCA: ''\n", wantError: ": containerLogSyslogCA. "},
+		{version: "0.2.0", file: "ociRuntime: runc\n", wantError: ": ociRuntime. "},
 	} {
 		root := t.TempDir()
 		writeFile(t, root+"/etc/noded/noded.yaml", c.file)
