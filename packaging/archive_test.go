@@ -58,7 +58,7 @@ func ubuntuPackages(release string) map[string]map[string][]testPackage {
 		main = append(main, testPackage{name, v1, ""})
 	}
 	return map[string]map[string][]testPackage{
-		release:               {"main": main, "universe": {{"containernetworking-plugins", v1, ""}}},
+		release:               {"main": main, "universe": {{"containernetworking-plugins", v1, ""}, {"crun", v1, ""}}},
 		release + "-updates":  {"main": {{"containerd", v2, "Depends: libc6 (>= " + v2 + ")\n"}}},
 		release + "-security": {"main": base(v2)},
 	}
