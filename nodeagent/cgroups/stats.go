@@ -77,27 +77,31 @@ func (t Tree) Read(group string, full bool) (Figures, error) {
 	return f, nil
 }
 
-// withCrunSubgroup returns the cgroup that has a container's limits and processes. With systemd on cgroup v2, crun leaves
-// the container's scope empty and uses a child of it.
+// withCrunSubgroup returns the cgroup that has a container's limits and processes. With the systemd driver, crun leaves
+// the container's scope empty and uses a child of it, on both cgroup v1 and v2.
 func (t Tree) withCrunSubgroup(group string) string {
-	if t.V1 != nil || !strings.HasSuffix(group, ".scope") {
+	if !strings.HasSuffix(group, ".scope") {
 		return group
 	}
-	child := filepath.Join(group, "container")
-	if _, err := os.Stat(filepath.Join(t.Unified, child)); err != nil || len(cgroupPIDs(filepath.Join(t.Unified, group))) > 0 {
+	root, child := t.memoryRoot(), filepath.Join(group, "container")
+	if _, err := os.Stat(filepath.Join(root, child)); err != nil || len(cgroupPIDs(filepath.Join(root, group))) > 0 {
 		return group
 	}
 	return child
 }
 
+// memoryRoot returns the mount point of the hierarchy that has the memory controller.
+func (t Tree) memoryRoot() string {
+	if t.V1 != nil {
+		return t.V1["memory"]
+	}
+	return t.Unified
+}
+
 // CreationTime returns the approximate creation time of a cgroup, or zero if it does not exist.
 func (t Tree) CreationTime(group string) time.Time {
-	root := t.Unified
-	if t.V1 != nil {
-		root = t.V1["memory"]
-	}
 	// The directory's own mtime changes whenever a child cgroup is created.
-	st, err := os.Stat(filepath.Join(root, group, "cgroup.procs"))
+	st, err := os.Stat(filepath.Join(t.memoryRoot(), group, "cgroup.procs"))
 	if err != nil {
 		return time.Time{}
 	}

@@ -124,24 +124,21 @@ func TestTree_ContainerPath(t *testing.T) {
 
 func TestRead_FindsTheSubgroupOfCrun(t *testing.T) {
 	root := writeStatsFixture(t)
-	tree := Tree{Unified: filepath.Join(root, "two")}
-	scope := filepath.Join(tree.Unified, "c.scope")
-	if err := os.Mkdir(scope, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(filepath.Join(tree.Unified, "g"), filepath.Join(scope, "container")); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := tree.Read("/c.scope", true); err != nil || got.MemoryLimit != 20000 || !reflect.DeepEqual(got.Processes, []int{41, 42}) {
-		t.Errorf("empty scope: got %+v and %v, want the limit and the processes of the child", got, err)
-	}
-	// Under runc, a container can have a child of that name too.
-	for name, text := range map[string]string{"cgroup.procs": "7\n", "memory.stat": ""} {
-		if err := os.WriteFile(filepath.Join(scope, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
+	for hierarchy, tree := range map[string]Tree{
+		"two":    {Unified: filepath.Join(root, "two")},
+		"memory": {V1: map[string]string{"memory": filepath.Join(root, "memory")}},
+	} {
+		scope := filepath.Join(root, hierarchy, "c.scope")
+		must(t, os.Mkdir(scope, 0o700))
+		must(t, os.Rename(filepath.Join(root, hierarchy, "g"), filepath.Join(scope, "container")))
+		if got, err := tree.Read("/c.scope", true); err != nil || got.MemoryLimit != 20000 || !reflect.DeepEqual(got.Processes, []int{41, 42}) {
+			t.Errorf("%s, empty scope: got %+v and %v, want the limit and the processes of the child", hierarchy, got, err)
 		}
-	}
-	if got, err := tree.Read("/c.scope", true); err != nil || !reflect.DeepEqual(got.Processes, []int{7}) {
-		t.Errorf("scope with a process: got %+v and %v, want the scope's process", got, err)
+		// Under runc, a container can have a child of that name too.
+		put(t, filepath.Join(scope, "cgroup.procs"), "7\n")
+		put(t, filepath.Join(scope, "memory.stat"), "")
+		if got, err := tree.Read("/c.scope", true); err != nil || !reflect.DeepEqual(got.Processes, []int{7}) {
+			t.Errorf("%s, scope with a process: got %+v and %v, want the scope's process", hierarchy, got, err)
+		}
 	}
 }
