@@ -9,7 +9,10 @@ import (
 
 func TestCheckCrun_RefusesWhatCannotStartPods(t *testing.T) {
 	const features = "echo +SYSTEMD +APPARMOR +CAP +SECCOMP"
-	for name, c := range map[string]struct{ crun, containerd, hybridControllers, want string }{
+	for name, c := range map[string]struct {
+		crun, containerd, want string
+		host                   crunHost
+	}{
 		"Debian 12":              {crun: "echo crun version 1.8.1;" + features, containerd: "1.6.20"},
 		"containerd 2":           {crun: "echo crun version 1.21;" + features, containerd: "2.1.4"},
 		"development build":      {crun: "echo crun version UNKNOWN;" + features, containerd: "2.1.4"},
@@ -18,11 +21,15 @@ func TestCheckCrun_RefusesWhatCannotStartPods(t *testing.T) {
 		"broken":                 {crun: "echo libyajl is missing >&2; exit 127", want: "libyajl is missing"},
 		"another program":        {crun: "echo runc version 1.1.5", want: "no version of crun"},
 		"without seccomp":        {crun: "echo crun version 1.21 +SYSTEMD +CAP", want: "without SECCOMP"},
-		"hybrid cgroups":         {crun: "echo crun version 1.21;" + features, hybridControllers: "hugetlb\n", want: "both cgroup v1 and v2 (hugetlb)"},
+		"hybrid cgroups":         {crun: "echo crun version 1.21;" + features, host: crunHost{hybridControllers: "hugetlb"}, want: "both cgroup v1 and v2 (hugetlb)"},
+		"systemd with D-Bus":     {crun: "echo crun version 1.8.1;" + features, host: crunHost{cgroupV2: true, systemdDriver: true, hasSystemBus: true, mayRaiseLimits: true}},
+		"systemd without D-Bus":  {crun: "echo crun version 1.21;" + features, host: crunHost{systemdDriver: true}, want: "apt-get install dbus"},
+		"fixed limits, old crun": {crun: "echo crun version 1.13;" + features, host: crunHost{cgroupV2: true}, want: "CAP_SYS_RESOURCE"},
+		"fixed limits, new crun": {crun: "echo crun version 1.14;" + features, host: crunHost{cgroupV2: true}},
 		"containerd is optional": {crun: "echo crun version 1.8.1;" + features},
 	} {
 		dir := t.TempDir()
-		files := map[string]string{"controllers": c.hybridControllers}
+		files := map[string]string{}
 		if c.crun != "" {
 			files["crun"] = "#!/bin/sh\n" + c.crun
 		}
@@ -35,7 +42,7 @@ func TestCheckCrun_RefusesWhatCannotStartPods(t *testing.T) {
 			}
 		}
 		t.Setenv("PATH", dir)
-		err := checkCrun(t.Context(), filepath.Join(dir, "controllers"))
+		err := checkCrun(t.Context(), c.host)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}

@@ -28,7 +28,7 @@ func Check(c config.Config) error {
 	if c.OCIRuntime != bootstrap.Crun {
 		return validateConfig(c, nil)
 	}
-	return errors.Join(validateConfig(c, nil), bootstrap.CheckCrun(context.Background()))
+	return errors.Join(validateConfig(c, nil), bootstrap.CheckCrun(context.Background(), c.CgroupDriver))
 }
 
 // validateConfig is the part of Check that a running node repeats, for a host whose runtime keeps its images in imageDirs.
