@@ -252,7 +252,7 @@ func (h runtimeHost) addRuntimeClass(t *testing.T) string {
   runtime_type = "io.containerd.runc.v2"
   [plugins."%[3]s".containerd.runtimes.gpu.options]
     BinaryName = "/usr/local/bin/gpu-runtime"
-    $(grep SystemdCgroup /root/config.toml)
+    $(grep -m 1 SystemdCgroup /root/config.toml)
 X
 		systemctl restart containerd; rm -f /run/gpu-runtime-ran`, file, head, plugin))
 	apply(t, h.ns, "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: "+h.ns+"}, handler: gpu}")

@@ -220,8 +220,13 @@ var cgroupTree = cgroups.Tree{Driver: cgroups.Systemd}
 
 func podCgroup(p *v1.Pod) string { return "/sys/fs/cgroup" + cgroupTree.Pod(p.UID, p.Status.QOSClass) }
 
+// containerCgroup returns the cgroup that has the processes of a pod's first container.
 func containerCgroup(p *v1.Pod) string {
-	return cgroupTree.Container(podCgroup(p), strings.TrimPrefix(containerStatus(p).ContainerID, "containerd://"))
+	scope := cgroupTree.Container(podCgroup(p), strings.TrimPrefix(containerStatus(p).ContainerID, "containerd://"))
+	if os.Getenv("FLEET_OCI_RUNTIME") == "crun" {
+		return scope + "/container"
+	}
+	return scope
 }
 
 // allocateMemoryScript returns a script that allocates mibs MiB, creates /host/NAME and keeps the memory allocated.
