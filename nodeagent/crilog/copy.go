@@ -89,6 +89,7 @@ type copier struct {
 	left  int64
 	f     *os.File
 	out   map[Stream]*stream
+	buf   []byte // reused for the output of each entry
 }
 
 func (c *copier) run(ctx context.Context) error {
@@ -187,7 +188,7 @@ func (c *copier) entry(line []byte) error {
 	if s == nil || (!c.o.Since.IsZero() && e.Time.Before(c.o.Since)) {
 		return nil
 	}
-	buf := make([]byte, 0, len(e.RawTime)+len(e.Content)+3)
+	buf := c.buf[:0]
 	if s.torn {
 		buf, s.torn = append(buf, '\n'), false
 	}
@@ -198,7 +199,7 @@ func (c *copier) entry(line []byte) error {
 	if !e.Partial {
 		buf = append(buf, '\n')
 	}
-	s.fresh = !e.Partial
+	s.fresh, c.buf = !e.Partial, buf
 	limited := c.o.Limit >= 0
 	if limited && int64(len(buf)) > c.left {
 		buf = buf[:c.left]

@@ -49,6 +49,9 @@ func Parse(line []byte) (Entry, error) {
 	default:
 		return e, fmt.Errorf("log entry has the unknown tag %.10q", tag)
 	}
-	e.Time, e.RawTime, e.Stream, e.Content = t, raw, Stream(stream), content
+	e.Time, e.RawTime, e.Stream, e.Content = t, raw, Stdout, content
+	if string(stream) == string(Stderr) { // A conversion to Stream would allocate for each line.
+		e.Stream = Stderr
+	}
 	return e, nil
 }
