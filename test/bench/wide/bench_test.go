@@ -3,6 +3,7 @@
 package wide
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -20,16 +21,23 @@ var (
 	compared = !smoke && !plane.Profiling() && os.Getenv("TRIPOD_BENCH_PEER") != "none"
 )
 
+// serverBaselines run also when TRIPOD_BENCH_PEER replaces upstream's control plane.
+const serverBaselines = "CoreDNS or docker-registry"
+
 func TestMain(m *testing.M) {
+	if args := os.Args[1:]; len(args) == 4 && args[0] == serveDNSCommand {
+		fmt.Fprintln(os.Stderr, serveDNS(context.Background(), args[1], args[2], args[3]))
+		os.Exit(1)
+	}
 	tools := []plane.Tool{plane.Kubectl, plane.Helm}
 	if compared {
-		tools = append(tools, plane.Etcdctl, plane.Etcdutl)
+		tools = append(tools, plane.Etcdctl, plane.Etcdutl, plane.CoreDNS, plane.DockerRegistry)
 	}
 	plane.Main(m, compared, tools...)
 }
 
 func TestBench(t *testing.T) {
-	var api, commands results
+	var api, commands, servers results
 	// This part has control planes of its own, because its memory figures must not depend on the other cases.
 	t.Run("100 CRDs", func(t *testing.T) { measureCRDs(t, startSides(t), &api) })
 
@@ -44,9 +52,14 @@ func TestBench(t *testing.T) {
 	for _, c := range apiCases() {
 		t.Run(c.name(), func(t *testing.T) { api.measure(t, sides, c) })
 	}
+	for _, c := range append(registryCases(), dnsCase()) {
+		t.Run(c.name(), func(t *testing.T) { servers.measure(t, sides, c) })
+	}
 	if smoke {
 		return
 	}
+	publish(t, "wide-servers-wall", "DNS and the registry: wall time of an operation", serverBaselines, servers.wall)
+	publish(t, "wide-servers", "DNS and the registry", serverBaselines, servers.main)
 	publish(t, "wide-wall", "Wide benchmark: wall time of an operation", "upstream's control plane", api.wall)
 	publish(t, "wide-commands", "Wall time of controld commands", "the baseline command", commands.main)
 	publish(t, "wide", "Wide benchmark", "upstream's control plane", api.main)
@@ -70,7 +83,7 @@ func publish(t *testing.T, file, title, other string, figures []figure.Figure) {
 	if len(figures) == 0 {
 		return
 	}
-	if os.Getenv("TRIPOD_BENCH_PEER") != "" {
+	if os.Getenv("TRIPOD_BENCH_PEER") != "" && other != serverBaselines {
 		other = "another build"
 	}
 	dir := outputDir

@@ -47,6 +47,15 @@ type step struct {
 	await func()
 	// verify checks the stored state after a turn, and is not measured.
 	verify func(operations int)
+	// server is the only process whose CPU time counts. nil means the whole control plane.
+	server *plane.Process
+}
+
+func (st step) cpu(t *testing.T, s *side) time.Duration {
+	if st.server != nil {
+		return st.server.CPU(t)
+	}
+	return s.CPU(t)
 }
 
 // singleStep returns a case with one row.
@@ -75,13 +84,13 @@ func (c benchCase) turn(t *testing.T, s *side, steps []step, duration time.Durat
 			st.prepare()
 			s.drain(t)
 		}
-		before := s.CPU(t)
+		before := st.cpu(t, s)
 		turn[i] = load.Drive(t, clients, limits, func() time.Duration { return 0 }, st.run)
 		if st.await != nil {
 			st.await()
 		}
 		s.drain(t) // Controllers, watches and the garbage collector still work after the last response.
-		turn[i].CPU = s.CPU(t) - before
+		turn[i].CPU = st.cpu(t, s) - before
 		if turn[i].Ops == 0 { // The machine stalled for the whole turn.
 			return nil
 		}

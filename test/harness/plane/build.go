@@ -16,7 +16,11 @@ import (
 )
 
 // program is what is run, and the package that it is built from, or the file that it is.
-type program struct{ name, pkg, file string }
+type program struct {
+	name, pkg, file string
+	// download is a shell script that installs the program as $0, instead of a build. $1 is a temporary directory.
+	download string
+}
 
 var (
 	controld  = program{name: "controld", pkg: "github.com/tripod-cluster/tripod/cmd/controld", file: os.Getenv("TRIPOD_BENCH_CONTROLD")}
@@ -32,7 +36,7 @@ var (
 const builtEnv = "TRIPOD_PLANE_BUILT"
 
 // Main is what a package's TestMain calls; it does not return. The peer's programs are built where they are wanted: that
-// takes minutes the first time. tools are the clients that the tests run with Plane.Command.
+// takes minutes the first time. tools are the other programs that the tests run.
 func Main(m *testing.M, peer bool, tools ...Tool) {
 	if os.Getenv(builtEnv) == "" {
 		wanted := []program{controld}
@@ -45,7 +49,9 @@ func Main(m *testing.M, peer bool, tools ...Tool) {
 		for _, p := range wanted {
 			if err := p.build(); err != nil {
 				fmt.Fprintln(os.Stderr, err)
-				os.Exit(1)
+				if p.download == "" { // A failed download affects only the tests that call Tool.Path.
+					os.Exit(1)
+				}
 			}
 		}
 		if err := os.Setenv(builtEnv, "1"); err != nil {
@@ -77,6 +83,9 @@ func (p program) build() error {
 	defer lock.Close()
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return fmt.Errorf("build %s: wait for a concurrent build: %w", p.name, err)
+	}
+	if p.download != "" {
+		return p.downloadIfMissing()
 	}
 	c := exec.Command("go", "build", "-ldflags", "-s -w", "-o", p.path(), p.pkg)
 	c.Env = slices.Concat(os.Environ(), goenv.Variables(), []string{"GOGC=400", "GOMEMLIMIT=2GiB"})

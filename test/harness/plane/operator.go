@@ -14,7 +14,7 @@ import (
 
 var kubectl = program{name: "kubectl", pkg: "github.com/tripod-cluster/tripod/cmd/kubectl"}
 
-// Tool is a command-line client, at the version in go.mod. Main builds it.
+// Tool is a program besides the control plane. Main builds it at the version in go.mod, or downloads it.
 type Tool program
 
 // Name returns the name of the tool's program.
