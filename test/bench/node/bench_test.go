@@ -31,13 +31,24 @@ type scale struct {
 
 	settleTime                            time.Duration // from the last pod's start until the node counts as idle
 	idleTimeWithoutPods, idleTimeWithPods time.Duration // idle measurement time without and with pods
+
+	logLines       int           // of the large log, which must stay below the rotation size of 10 MiB
+	streamMiB      int           // of a copied file, and of a download through port-forward
+	streamRounds   int           // in which each node has a turn
+	streamTurnTime time.Duration // 0 means one operation
 }
 
 var (
 	// idleTimeWithPods covers one node status update, which both agents send every five minutes. The settle time excludes the
 	// kubelet's extra status write 60 to 90 s after each pod's start.
-	defaultFullScale = scale{podsPerNode: 100, sequentialPods: 50, podsWithProbe: 10, deleteBatchSize: 10, concurrentVolumePods: 20, settleTime: 100 * time.Second, idleTimeWithoutPods: 2 * time.Minute, idleTimeWithPods: 5 * time.Minute}
-	smokeScale       = scale{podsPerNode: 2, sequentialPods: 1, podsWithProbe: 1, deleteBatchSize: 2, concurrentVolumePods: 3, idleTimeWithoutPods: time.Second / 2, idleTimeWithPods: time.Second / 2}
+	defaultFullScale = scale{
+		podsPerNode: 100, sequentialPods: 50, podsWithProbe: 10, deleteBatchSize: 10, concurrentVolumePods: 20, settleTime: 100 * time.Second, idleTimeWithoutPods: 2 * time.Minute, idleTimeWithPods: 5 * time.Minute,
+		logLines: 50_000, streamMiB: 32, streamRounds: 4, streamTurnTime: 750 * time.Millisecond,
+	}
+	smokeScale = scale{
+		podsPerNode: 2, sequentialPods: 1, podsWithProbe: 1, deleteBatchSize: 2, concurrentVolumePods: 3, idleTimeWithoutPods: time.Second / 2, idleTimeWithPods: time.Second / 2,
+		logLines: 1000, streamMiB: 1, streamRounds: 1,
+	}
 )
 
 // fullScale returns defaultFullScale with overrides from the environment.
@@ -131,6 +142,7 @@ func TestBench(t *testing.T) {
 			all = append(all, figures...)
 		})
 	}
+	t.Run("streams", func(t *testing.T) { benchStreams(t, r) }) // It writes a file of its own.
 	if out == "" || len(all) == 0 {
 		return
 	}

@@ -53,5 +53,10 @@
 // The hosts have one clock. The pods have a token of their ServiceAccount, as pods have by default. They are deleted in
 // batches, and the next pod is created only when the agents have stopped them and unmounted their volumes.
 //
+// # streams
+//
+// This part measures exec, logs, port-forward and kubectl cp, and writes wide-streams.json instead of node.json.
+// docs/benchmarks/speed-wide.md describes its method.
+//
 // For shorter runs, TRIPOD_BENCH_PODS=20 sets the pods per node and TRIPOD_BENCH_REST=30s the idle measurement time.
 package node

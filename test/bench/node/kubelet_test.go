@@ -27,6 +27,8 @@ cat >config.yaml <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 authentication: {anonymous: {enabled: false}, x509: {clientCAFile: /var/lib/noded/ca.crt}}
+tlsCertFile: /var/lib/noded/pki/serving.pem # the API server verifies it for logs and streams
+tlsPrivateKeyFile: /var/lib/noded/pki/serving.pem
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 cgroupDriver: $(grep -q 'SystemdCgroup = true' /etc/containerd/config.toml && echo systemd || echo cgroupfs)
 failCgroupV1: false

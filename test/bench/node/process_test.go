@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/test/bench/load"
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
@@ -49,6 +51,29 @@ func (p procDir) cpuTime(t *testing.T) time.Duration {
 	return time.Duration(ticks) * clockTick
 }
 
+// machinePID returns the ID that the process has outside its host's PID namespace.
+func (p procDir) machinePID(t *testing.T) int {
+	t.Helper()
+	namespace, err := os.Readlink(filepath.Join(string(p), "ns/pid"))
+	testbed.Must(t, err)
+	all, err := filepath.Glob("/proc/[0-9]*")
+	testbed.Must(t, err)
+	// The line NSpid has the process's ID in each nested namespace, the innermost last.
+	sameID := regexp.MustCompile(`(?m)^NSpid:.*\t` + filepath.Base(string(p)) + `$`)
+	for _, dir := range all {
+		if other, err := os.Readlink(dir + "/ns/pid"); err != nil || other != namespace {
+			continue
+		}
+		if status, err := os.ReadFile(dir + "/status"); err == nil && sameID.Match(status) {
+			pid, err := strconv.Atoi(filepath.Base(dir))
+			testbed.Must(t, err)
+			return pid
+		}
+	}
+	t.Fatalf("found no process in /proc that is %s", p)
+	return 0
+}
+
 // memoryMiB is a line of smaps_rollup, such as Pss, in MiB.
 func (p procDir) memoryMiB(t *testing.T, what string) float64 {
 	t.Helper()
@@ -67,6 +92,23 @@ func (n node) agentCPUTime(t *testing.T) (sum time.Duration) {
 		sum += p.cpuTime(t)
 	}
 	return sum
+}
+
+// agentCPUClock returns a function like agentCPUTime for short measurements. It counts nanoseconds, but no child processes.
+func (n node) agentCPUClock(t *testing.T) func() time.Duration {
+	t.Helper()
+	var pids []int
+	for _, p := range n.agentProcesses {
+		pids = append(pids, p.machinePID(t))
+	}
+	return func() (sum time.Duration) {
+		for _, pid := range pids {
+			used, err := load.CPU(pid)
+			testbed.Must(t, err)
+			sum += used
+		}
+		return sum
+	}
 }
 
 // agentMemoryMiB sums an smaps_rollup field over the node's agents, in MiB.
