@@ -75,6 +75,9 @@ func (v *View) Count(name schema.GroupVersionResource) int {
 	if informer == nil {
 		return 0
 	}
+	if !informer.events.registration.HasSynced() { // The broadcaster has received only some of the objects.
+		return len(informer.GetStore().ListKeys())
+	}
 	informer.events.mu.Lock()
 	defer informer.events.mu.Unlock()
 	return informer.events.count

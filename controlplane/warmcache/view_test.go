@@ -253,3 +253,20 @@ func TestView_HandlerPanicEndsTheView(t *testing.T) {
 		}
 	})
 }
+
+func TestCount_IncludesObjectsThatHaveNotBeenBroadcast(t *testing.T) {
+	informer := informers.NewSharedInformerFactory(fake.NewSimpleClientset(), 0).Core().V1().Pods().Informer()
+	if err := informer.GetStore().Add(&corev1.Pod{Name: "a"}); err != nil {
+		t.Fatal(err)
+	}
+	events := newBroadcaster(informer)
+	var err error
+	if events.registration, err = informer.AddEventHandler(events); err != nil { // It gets no event, because the informer does not run.
+		t.Fatal(err)
+	}
+	name := corev1.SchemeGroupVersion.WithResource("pods")
+	view := &View{warm: map[schema.GroupVersionResource]*termInformer{name: {SharedIndexInformer: informer, events: events}}}
+	if got := view.Count(name); got != 1 {
+		t.Errorf("got %d pods, want 1", got)
+	}
+}
