@@ -15,9 +15,10 @@ const stopGrace = 3 * time.Second
 // maxPreparedKeys limits prepareSelectorKeys, because each new key costs a pass over all pods.
 const maxPreparedKeys = 32
 
-// AwaitIdle returns when the scheduler is running and has tried every pod that is ready, or when ctx ends.
+// AwaitIdle returns when the scheduler is running, has tried every pod that is ready and has finished its bindings, or when
+// ctx ends.
 func (s *Scheduler) AwaitIdle(ctx context.Context) {
-	s.await(ctx, func() bool { return s.running && s.queue.counts[ready] == 0 })
+	s.await(ctx, func() bool { return s.running && s.queue.counts[ready]+s.queue.counts[flying] == 0 })
 }
 
 // AwaitRunning returns when the scheduler has read its caches and places pods, or when ctx ends.

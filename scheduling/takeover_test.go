@@ -54,6 +54,28 @@ func TestRun_StopsWhileABindingHangs(t *testing.T) {
 	})
 }
 
+func TestAwaitIdle_WaitsForBindings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := fake.NewSimpleClientset(schedtest.Node("a", "1", "1Gi"), schedtest.Pod("p", "1", "1Gi"))
+		s, err := New(Config{Client: noQuorumClient{client}, Informers: informers.NewSharedInformerFactory(client, 0), Recorder: &record.FakeRecorder{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan error)
+		go func() { stopped <- s.Run(ctx) }()
+		began := time.Now()
+		s.AwaitIdle(ctx)
+		if got := time.Since(began).Round(time.Second); got != bindTimeout {
+			t.Errorf("got an idle scheduler after %v, want it when the binding fails after %v", got, bindTimeout)
+		}
+		cancel()
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestSetPod_StatusChangeReleasesTheOldVersion(t *testing.T) {
 	client := fake.NewSimpleClientset()
 	s, err := New(Config{Client: client, Informers: informers.NewSharedInformerFactory(client, 0)})
