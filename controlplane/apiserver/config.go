@@ -131,8 +131,8 @@ type Config struct {
 	// ReadyChecks make readyz fail, by name. They are called for every
 	// request of readyz and must return at once.
 	ReadyChecks map[string]func() error
-	// HoldNodes is called once, when the server has loaded its caches. The routine requests of nodes wait until it returns,
-	// but their heartbeats do not. It may be nil.
+	// HoldNodes is called once, when the server has loaded its caches. The routine requests and heartbeats of nodes wait until it
+	// returns, so it must return before a controller can mark a node as lost. It may be nil.
 	HoldNodes func(context.Context)
 	// Components are what the API's componentstatuses tells of beside the store, by
 	// name, with a check each.

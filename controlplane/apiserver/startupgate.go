@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -32,6 +33,7 @@ type startupGate struct {
 
 	holdNodes   func(context.Context) // see Config.HoldNodes
 	openToNodes chan struct{}
+	recoveryEnd atomic.Pointer[time.Time] // nil until the gate opens to the nodes
 
 	podsSynced cache.InformerSynced
 	podsFailed atomic.Bool
@@ -53,19 +55,33 @@ func newStartupGate(c *genericapiserver.Config, f informers.SharedInformerFactor
 		g.podsFailed.Store(true)
 		cache.DefaultWatchErrorHandler(ctx, r, err)
 	})
+	if c.FlowControl != nil {
+		c.FlowControl = fairness.ThrottleLeases(c.FlowControl, g.recovering)
+	}
 	build := c.BuildHandlerChainFunc
 	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return g.wrap(build(api, c)) }
 	return g
 }
 
-// run opens the gate, for the nodes' routine requests last.
+// run opens the gate, for the nodes last.
 func (g *startupGate) run(ctx context.Context) {
 	g.awaitCaches(ctx)
 	close(g.open)
+	began := time.Now()
 	if g.holdNodes != nil {
 		g.holdNodes(ctx)
 	}
+	held := time.Since(began)
+	slog.Info("serving the nodes' requests", "held", held)
+	g.recoveryEnd.Store(new(time.Now().Add(held)))
 	close(g.openToNodes)
+}
+
+// recovering reports whether the server is still working off the nodes' backlog. That is taken to last as long as the hold
+// did, because both grow with the cluster and shrink with the CPUs.
+func (g *startupGate) recovering() bool {
+	end := g.recoveryEnd.Load()
+	return end != nil && time.Now().Before(*end)
 }
 
 // awaitCaches returns when the caches have synced, or when it has waited long enough.
@@ -83,7 +99,7 @@ func (g *startupGate) wrap(next http.Handler) http.Handler {
 		inProcess := r.TLS != nil && r.TLS.ServerName == genericapiserver.LoopbackClientServerNameOverride
 		if !inProcess && !strings.HasPrefix(r.URL.Path, "/livez") && !strings.HasPrefix(r.URL.Path, "/readyz") && !strings.HasPrefix(r.URL.Path, "/healthz") {
 			open := g.open
-			if fairness.IsThrottled(r, nodeStreamDelays) {
+			if fairness.WaitsForScheduler(r, nodeStreamDelays) {
 				open = g.openToNodes
 			}
 			select {

@@ -39,7 +39,7 @@ func TestStartupGate_WaitsLongerOnlyForLoadingPods(t *testing.T) {
 	}
 }
 
-func TestStartupGate_HoldsOnlyRoutineRequestsOfNodes(t *testing.T) {
+func TestStartupGate_HoldsOnlyRoutineRequestsAndHeartbeatsOfNodes(t *testing.T) {
 	const hold = time.Minute
 	for name, c := range map[string]struct {
 		group, method, path string
@@ -47,7 +47,11 @@ func TestStartupGate_HoldsOnlyRoutineRequestsOfNodes(t *testing.T) {
 	}{
 		"watch of a node":  {"system:nodes", http.MethodGet, "/api/v1/pods?watch=true", hold},
 		"stream of a node": {"system:nodes", http.MethodGet, PathPolicies, hold},
-		"heartbeat":        {"system:nodes", http.MethodPut, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", 0},
+		"heartbeat":        {"system:nodes", http.MethodPut, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", hold},
+		"status of a node": {"system:nodes", http.MethodPatch, "/api/v1/nodes/a/status", hold},
+		"fencing":          {"system:nodes", http.MethodPost, "/tripod/v1/fencing/lease", 0},
+		"access review":    {"system:nodes", http.MethodPost, "/apis/authorization.k8s.io/v1/subjectaccessreviews", 0},
+		"Lease of a user":  {"users", http.MethodPut, "/apis/coordination.k8s.io/v1/namespaces/a/leases/a", 0},
 		"readiness check":  {"system:nodes", http.MethodGet, "/readyz", 0},
 		"watch of a user":  {"users", http.MethodGet, "/api/v1/pods?watch=true", 0},
 	} {
@@ -63,6 +67,23 @@ func TestStartupGate_HoldsOnlyRoutineRequestsOfNodes(t *testing.T) {
 				t.Errorf("%s: got status %d after %v, want the handler's 404 after %v", name, response.Code, got, c.want)
 			}
 			<-g.openToNodes
+		})
+	}
+}
+
+func TestStartupGate_RecoversForAsLongAsItHeldTheNodes(t *testing.T) {
+	for _, hold := range []time.Duration{0, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &startupGate{open: make(chan struct{}), openToNodes: make(chan struct{}), podsSynced: func() bool { return true },
+				holdNodes: func(context.Context) { <-time.After(hold) }}
+			g.run(t.Context())
+			began := time.Now()
+			for g.recovering() {
+				time.Sleep(time.Second)
+			}
+			if got := time.Since(began); got != hold {
+				t.Errorf("got a recovery of %v, want %v", got, hold)
+			}
 		})
 	}
 }

@@ -15,7 +15,8 @@ const firstSchedulingPerPod = 2 * headStartPerPod
 // peer does not lead, and after a time that grows with the number of pods in any case.
 //
 // A peer that leads while it starts gets the requests of all nodes at once. Go's scheduler has no priorities, so the few
-// goroutines that fill the scheduler's caches would get almost no CPU time until every node has reconnected.
+// goroutines that fill the scheduler's caches would get almost no CPU time until every node has reconnected. The wait ends
+// when the controllers start, so the node controller gives each node its full grace period after that.
 func (r *Runner) AwaitFirstScheduling(ctx context.Context) {
 	r.awaitScheduling(ctx, len(r.API.Informers().Core().V1().Pods().Informer().GetStore().ListKeys()))
 }

@@ -57,8 +57,11 @@ var (
 	eventDelay    = Delay{priority: eventPriority, limit: LongDelay.limit, rejectAtLimit: true}
 )
 
-// urgentPrefixes are the paths of heartbeats, and of the access checks that a request to the kubelet API waits for.
-var urgentPrefixes = []string{"/apis/coordination.k8s.io/", "/api/v1/nodes/", "/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/"}
+var (
+	heartbeatPrefixes = []string{"/apis/coordination.k8s.io/", "/api/v1/nodes/"}
+	// urgentPrefixes are the paths of heartbeats, and of the access checks that a request to the kubelet API waits for.
+	urgentPrefixes = slices.Concat(heartbeatPrefixes, []string{"/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/"})
+)
 
 // ThrottleNodes delays the requests of nodes while the CPUs are busy, except for the urgent ones. If the CPUs stay busy,
 // it rejects their writes for pods with 429 Too Many Requests. It applies to the Kubernetes API and to the paths in
@@ -104,22 +107,29 @@ func throttleNodes(next http.Handler, streams map[string]Delay, cpus int, runnab
 	})
 }
 
-// IsThrottled reports whether ThrottleNodes applies to the request.
-func IsThrottled(r *http.Request, streams map[string]Delay) bool {
-	return delayOf(r, streams).limit > 0
+// WaitsForScheduler reports whether a starting leader holds the request until its scheduler runs. That applies to the
+// requests that ThrottleNodes delays, and to heartbeats, which no controller reads before then.
+func WaitsForScheduler(r *http.Request, streams map[string]Delay) bool {
+	return delayOf(r, streams).limit > 0 || isFromNode(r) && hasPathPrefix(r, heartbeatPrefixes)
 }
 
-// delayOf reads a certificate that has not been verified yet. A client that poses as a node gains no access, but it can
+// isFromNode reads a certificate that has not been verified yet. A client that poses as a node gains no access, but it can
 // use up the burst, and it takes one turn for each of its addresses.
+func isFromNode(r *http.Request) bool {
+	return r.TLS != nil && len(r.TLS.PeerCertificates) > 0 && slices.Contains(r.TLS.PeerCertificates[0].Subject.Organization, user.NodesGroup)
+}
+
+func hasPathPrefix(r *http.Request, prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(r.URL.Path, prefix) })
+}
+
 func delayOf(r *http.Request, streams map[string]Delay) Delay {
-	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || !slices.Contains(r.TLS.PeerCertificates[0].Subject.Organization, user.NodesGroup) {
-		return Delay{}
-	}
-	hasPrefix := func(prefix string) bool { return strings.HasPrefix(r.URL.Path, prefix) }
 	switch {
-	case !hasPrefix("/api"):
+	case !isFromNode(r):
+		return Delay{}
+	case !strings.HasPrefix(r.URL.Path, "/api"):
 		return streams[r.URL.Path]
-	case slices.ContainsFunc(urgentPrefixes, hasPrefix):
+	case hasPathPrefix(r, urgentPrefixes):
 		return Delay{}
 	case r.Method != http.MethodGet:
 		return delayOfWrite(r.URL.Path)
