@@ -64,8 +64,8 @@ var (
 )
 
 // ThrottleNodes delays the requests of nodes while the CPUs are busy, except for the urgent ones. If the CPUs stay busy,
-// it rejects their writes for pods with 429 Too Many Requests. It applies to the Kubernetes API and to the paths in
-// streams, and belongs in front of the handler chain.
+// it rejects their writes for pods with 429 Too Many Requests, and slows the creation and binding of further pods. It
+// applies to the Kubernetes API and to the paths in streams, and belongs in front of the handler chain.
 //
 // Priority and fairness limits concurrency, not CPU time, and only after authentication. Go's scheduler has no
 // priorities, so each step of Raft, of a heartbeat or of a binding would wait behind the requests of thousands of nodes.
@@ -89,7 +89,9 @@ func throttleNodes(next http.Handler, streams map[string]Delay, cpus int, runnab
 	for i := range queues {
 		queues[i] = newQueue(priority(i), cpus, runnable)
 	}
+	newPods := newPodThrottle(cpus)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		newPods.wait(r)
 		if delay := delayOf(r, streams); delay.limit > 0 {
 			host, _, _ := net.SplitHostPort(r.RemoteAddr) // Clients without an address share one queue.
 			gotTurn := queues[delay.priority].wait(r.Context(), host, delay.limit)
@@ -98,6 +100,7 @@ func throttleNodes(next http.Handler, streams map[string]Delay, cpus int, runnab
 				return
 			}
 			if !gotTurn && delay.rejectAtLimit {
+				newPods.recordRejection(delay.priority)
 				w.Header().Set("Retry-After", "1")
 				http.Error(w, "this peer's CPUs are busy; try again", http.StatusTooManyRequests)
 				return
