@@ -1,8 +1,9 @@
 // Package heap bounds the garbage of a process with a large heap.
 //
 // By default, Go lets the heap grow to twice its live size before it collects. The cost of a collection depends only on
-// the part of the heap with pointers, so this package allows as much garbage as that part. That allowance does not depend
-// on the load, because a burst can begin at any time. A small heap gets more during a burst, and returns it afterwards.
+// the part of the heap with pointers, so this package allows as much garbage as that part, and half as much for what
+// exceeds 2 GiB. That allowance does not depend on the load, because a burst can begin at any time. A small heap gets more
+// during a burst, and returns it afterwards.
 // There is no memory limit, because Go collects continuously when the live heap approaches one.
 package heap
 
@@ -24,7 +25,9 @@ const (
 	minPercent = 10
 	// maxPercent limits a tiny heap, because Go also scales its minimum heap size by the percentage.
 	maxPercent = 400
-	// runway is the room for allocations during a collection, as a share of the scannable heap. After a quiet period, Go
+	// largeHeap is the scannable size above which the allowance grows half as fast.
+	largeHeap = 2 << 30
+	// runway is the room for allocations during a collection, as a share of the allowance. After a quiet period, Go
 	// leaves only 5% of the allowance. If a burst exhausts that, every allocating goroutine must help to finish the marking.
 	runway = 1.0 / 3
 )
@@ -34,12 +37,14 @@ type size struct{ live, scannable float64 }
 
 func (s size) floor() float64 { return max(minGarbage, min(s.live, smallHeap), s.live*minPercent/100) }
 
+func (s size) allowance() float64 { return min(s.scannable, (s.scannable+largeHeap)/2) }
+
 // garbage returns the number of allocated bytes at which the next collection starts.
-func (s size) garbage() float64 { return max(s.floor(), s.scannable) }
+func (s size) garbage() float64 { return max(s.floor(), s.allowance()) }
 
 // percent returns the GC percent at which the next collection must end. limit is the result of heapLimit.
 func (s size) percent(limit float64) int {
-	room := s.scannable * (1 + runway)
+	room := s.allowance() * (1 + runway)
 	if limit > 0 {
 		room = min(room, limit-s.live)
 	}

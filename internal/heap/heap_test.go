@@ -24,9 +24,10 @@ func TestSize_GarbageAndPercent(t *testing.T) {
 		{"small", size{100 * mib, 60 * mib}, 0, 100 * mib, 100},
 		{"medium with few pointers", size{256 * mib, mib}, 0, 128 * mib, 50},
 		{"large with few pointers", size{10 * gib, mib}, 0, gib, 10},
-		{"large", size{8 * gib, 3 * gib}, 64 * gib, 3 * gib, 50},
-		{"short of memory", size{5 * gib, 5 * gib}, 6 * gib, 5 * gib, 20},
-		{"out of memory", size{8 * gib, 8 * gib}, 6 * gib, 8 * gib, 10},
+		{"large", size{4 * gib, 2 * gib}, 64 * gib, 2 * gib, 67},
+		{"very large", size{8 * gib, 4 * gib}, 64 * gib, 3 * gib, 50},
+		{"short of memory", size{5 * gib, 4 * gib}, 6 * gib, 3 * gib, 20},
+		{"out of memory", size{8 * gib, 8 * gib}, 6 * gib, 5 * gib, 10},
 	} {
 		if garbage, percent := c.size.garbage(), c.size.percent(c.limit); garbage != c.garbage || percent != c.percent {
 			t.Errorf("%s: got %.0f bytes and %d%%, want %.0f and %d%%", c.name, garbage, percent, c.garbage, c.percent)
