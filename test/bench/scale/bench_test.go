@@ -199,7 +199,7 @@ func (c *cluster) runPart(name string, measure func(*cluster, context.Context) e
 			}
 			return withTimeLimit(ctx, 2*(c.cpuWindow()+c.stallTimeout), func(ctx context.Context) error { return measure(c, ctx) })
 		})
-		stopProfiles()
+		stopProfiles(err != nil)
 	}
 	if err != nil && c.ctx.Err() != nil {
 		err = context.Cause(c.ctx)

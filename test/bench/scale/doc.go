@@ -20,7 +20,8 @@
 //     sum of STALL and the duration of pods.
 //   - LIMIT is the time limit of each cluster (default 3h).
 //   - APPEND=1 keeps the earlier results of other clusters and sizes.
-//   - PROFILES=1 writes profiles to .tripod/bench/scale-profiles, and uses the legacy security profile.
+//   - PROFILES=1 writes profiles to .tripod/bench/scale-profiles, and uses the legacy security profile. After a stall, they
+//     include each peer's goroutines.
 //
 // # Stalls
 //

@@ -85,5 +85,10 @@ func (c *cluster) measureRestart(ctx context.Context) error {
 		return err
 	}
 	c.record(report.RestartBind, time.Since(began).Seconds())
+	usage, err := c.plane.Usage(host)
+	if err != nil {
+		return err
+	}
+	c.record(report.RestartMemory, usage.PeakMiB)
 	return c.deleteProbePods(ctx)
 }

@@ -5,6 +5,7 @@ package scale
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,12 +13,14 @@ import (
 	"runtime/pprof"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/bench/figure"
 	"github.com/tripod-cluster/tripod/test/bench/load"
 	report "github.com/tripod-cluster/tripod/test/bench/scalereport"
 	"github.com/tripod-cluster/tripod/test/harness/hollow"
+	"github.com/tripod-cluster/tripod/test/harness/plane"
 )
 
 // usage is the resource use of the running peers. Memory is that of the largest one.
@@ -209,10 +212,11 @@ func (c *cluster) recordCPUAboveIdle(m report.Metric, u usage, n int) {
 }
 
 // startProfiles writes consecutive CPU profiles of each API server process while a part runs, and a heap profile at its
-// end. A peer that is down or overloaded may leave gaps. It also profiles the benchmark itself.
-func (c *cluster) startProfiles(part string) (stop func()) {
+// end. A peer that is down or overloaded may leave gaps. If the part has stalled, stop also saves the goroutines and one more
+// CPU profile, and waits longer for them. It also profiles the benchmark itself.
+func (c *cluster) startProfiles(part string) (stop func(stalled bool)) {
 	if profileDir == "" {
-		return func() {}
+		return func(bool) {}
 	}
 	if err := os.MkdirAll(profileDir, 0o755); err != nil {
 		c.t.Fatal(err)
@@ -225,31 +229,39 @@ func (c *cluster) startProfiles(part string) (stop func()) {
 	if err := pprof.StartCPUProfile(&ownProfile); err != nil {
 		c.t.Fatal(err)
 	}
-	running, cancel := context.WithCancel(c.ctx)
+	running, cancel := context.WithCancel(c.t.Context())
+	save := func(process *plane.Process, timeout time.Duration, page, file string) error {
+		ctx, cancel := context.WithTimeout(c.t.Context(), timeout) // c.ctx ends if the machine runs short of memory.
+		defer cancel()
+		profile, err := process.Get(ctx, "/debug/pprof/"+page)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(file, profile, 0o644)
+	}
+	var hasStalled atomic.Bool
 	var wg sync.WaitGroup
 	for host := range c.plane.Peers() {
-		process := c.plane.API(host)
-		save := func(page, suffix string) error {
-			ctx, cancel := context.WithTimeout(c.ctx, 20*time.Second)
-			defer cancel()
-			profile, err := process.Get(ctx, "/debug/pprof/"+page)
-			if err != nil {
-				return err
-			}
-			return os.WriteFile(fmt.Sprintf("%s-peer%d%s", prefix, host+1, suffix), profile, 0o644)
-		}
+		process, prefix := c.plane.API(host), fmt.Sprintf("%s-peer%d", prefix, host+1)
 		wg.Go(func() {
 			for i := 0; running.Err() == nil; i++ {
-				if save("profile?seconds=3", fmt.Sprintf("-%03d.cpu", i)) != nil {
+				if save(process, 20*time.Second, "profile?seconds=3", fmt.Sprintf("%s-%03d.cpu", prefix, i)) != nil {
 					time.Sleep(time.Second / 2)
 				}
 			}
-			if err := save("heap", ".heap"); err != nil {
+			if hasStalled.Load() {
+				if err := errors.Join(save(process, 2*time.Minute, "goroutine?debug=1", prefix+"-stall-goroutines.txt"),
+					save(process, 2*time.Minute, "profile?seconds=10", prefix+"-stall.cpu")); err != nil {
+					c.logf("a profile of the stall is missing: %v", err)
+				}
+			}
+			if err := save(process, 20*time.Second, "heap", prefix+".heap"); err != nil {
 				c.logf("no heap profile: %v", err)
 			}
 		})
 	}
-	return func() {
+	return func(stalled bool) {
+		hasStalled.Store(stalled)
 		cancel()
 		pprof.StopCPUProfile()
 		if err := os.WriteFile(prefix+"-benchmark.prof", ownProfile.Bytes(), 0o644); err != nil {

@@ -80,6 +80,8 @@ var (
 
 	Restart     = Metric{"restart", "Peer restarted, until it is ready", "s", "restart"}
 	RestartBind = Metric{"restartBind", "Peer restarted, until a new pod is bound", "s", "restart"}
+	// RestartMemory covers only the restarted process. PeakMemory also covers the loading of the cluster.
+	RestartMemory = Metric{"restartMemory", "Peak resident memory of the restarted peer until then", "MiB", "restart"}
 )
 
 // FillElections returns the metric for the way in which the run was filled. The two ways are different loads.
