@@ -50,15 +50,13 @@ func base(f dataplane.Family, clusterCIDR netip.Prefix, masqueradeAll bool, mark
 				{Do: netrules.Action{Verb: netrules.XorMark, Mark: mark}},
 				{Comment: "kubernetes service traffic requiring SNAT", Do: do(netrules.Masquerade)}}},
 			{Table: "filter", Name: "KUBE-IPVS-FILTER", Rules: []netrules.Rule{
-				// Every packet for this node comes here, and only the first of a connection needs the set lookups.
-				{CTState: netrules.New, NotState: true, Do: do(netrules.Return)},
-				{Sets: []netrules.SetMatch{match(setGuarded, false, "dst", "dst"), match(setSources, true, "dst", "dst", "src")},
+				{CTState: netrules.New, Sets: []netrules.SetMatch{match(setGuarded, false, "dst", "dst"), match(setSources, true, "dst", "dst", "src")},
 					Comment: "kubernetes load balancer source ranges", Do: do(netrules.Drop)},
-				{Sets: to(setDrop), Comment: "no local endpoints", Do: do(netrules.Drop)},
-				{Sets: to(setRefuse), Comment: "no endpoints", Do: do(netrules.Reject)},
+				{CTState: netrules.New, Sets: to(setDrop), Comment: "no local endpoints", Do: do(netrules.Drop)},
+				{CTState: netrules.New, Sets: to(setRefuse), Comment: "no endpoints", Do: do(netrules.Reject)},
 				{Proto: pings(f), Comment: "kubernetes service addresses answer pings", Do: do(netrules.Return)},
 				// The node's own daemons must not answer on service addresses.
-				{Sets: []netrules.SetMatch{match(setAddrs, false, "dst"), match(setActive, true, "dst", "dst")},
+				{CTState: netrules.New, Sets: []netrules.SetMatch{match(setAddrs, false, "dst"), match(setActive, true, "dst", "dst")},
 					Comment: "no service port, or no endpoints", Do: do(netrules.Reject)}}},
 			{Table: "filter", Name: "KUBE-IPVS-FORWARD", Rules: []netrules.Rule{
 				{Mark: marked(false), Comment: "kubernetes forwarding rules", Do: do(netrules.Accept)},
