@@ -32,13 +32,13 @@ type fsm struct {
 	boot  uint64
 
 	// Hooks into the Node, called from raft's goroutine.
-	resolve   func([]outcome)          // results of own records, in order
-	barrier   func(term uint64)        // an own leadership barrier was applied
-	lease     func(store.LeaseChange)  // a lease was granted or revoked
-	restored  func(*session)           // the state was replaced; own session, may be nil
-	committed func(index, term uint64) // a batch of entries was applied
-	applying  func() (done func())     // a batch is applied until done is called
-	durable   func(index uint64) error // waits until the own disk has an entry; see ahead.go
+	resolve   func([]outcome)                              // results of own records, in order
+	barrier   func(term uint64)                            // an own leadership barrier was applied
+	lease     func(store.LeaseChange)                      // a lease was granted or revoked
+	restored  func(*session)                               // the state was replaced; own session, may be nil
+	committed func(index, term uint64, proposers []PeerID) // a batch of entries was applied
+	applying  func() (done func())                         // a batch is applied until done is called
+	durable   func(index uint64) error                     // waits until the own disk has an entry; see ahead.go
 	fatal     func(error)
 	stop      <-chan struct{}
 	ready     chan struct{} // closed when the Node holds its raft, which the hooks use
@@ -82,6 +82,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 	defer f.applying()()
 	var own []outcome
+	var proposers []PeerID
 	for _, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue
@@ -92,6 +93,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 				res, applied := f.record(&r, l)
 				if applied && r.peer == f.self && r.boot == f.boot && r.kind != recBarrier {
 					own = append(own, outcome{r.seq, res})
+				}
+				if r.peer != f.self && !slices.Contains(proposers, r.peer) {
+					proposers = append(proposers, r.peer)
 				}
 				return nil
 			})
@@ -105,7 +109,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 	last := logs[len(logs)-1]
 	f.advance(last.Index, last.Term)
-	f.committed(last.Index, last.Term)
+	f.committed(last.Index, last.Term, proposers)
 	if len(own) > 0 {
 		f.resolve(own)
 	}

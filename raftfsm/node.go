@@ -34,6 +34,7 @@ type Node struct {
 	confirms *confirmer
 	reads    *reader
 	leases   *lessor
+	nudges   *nudger
 
 	// Maintenance.
 	members   *membership
@@ -88,6 +89,7 @@ func (n *Node) serve(c net.Conn, from PeerID) {
 			done(json.Marshal(st))
 		case rpcReadIndex:
 			if index, ok := n.confirms.indexConfirmedBy(from, body); ok {
+				n.nudges.onReadIndex(from, index)
 				done(binary.BigEndian.AppendUint64(nil, index), nil)
 				return
 			}
@@ -95,6 +97,7 @@ func (n *Node) serve(c net.Conn, from PeerID) {
 				ctx, cancel := context.WithTimeout(ctx, n.env.cfg.RequestTimeout)
 				defer cancel()
 				index, err := n.confirms.index(ctx)
+				n.nudges.onReadIndex(from, index)
 				done(binary.BigEndian.AppendUint64(nil, index), err)
 			}()
 		case rpcLease:

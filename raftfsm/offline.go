@@ -124,7 +124,7 @@ func offlineFSM(s *store.Store, self PeerID, fatal func(error)) *fsm {
 	f.barrier = func(uint64) {}
 	f.lease = func(store.LeaseChange) {}
 	f.restored = func(*session) {}
-	f.committed = func(uint64, uint64) {}
+	f.committed = func(uint64, uint64, []PeerID) {}
 	f.fatal = fatal
 	stopped := make(chan struct{})
 	close(stopped)

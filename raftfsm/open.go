@@ -149,7 +149,7 @@ func (n *Node) startRaft(logs *startupLog, stable raft.StableStore) error {
 	rc.HeartbeatTimeout, rc.ElectionTimeout = n.rejoin.raftTimeoutsForState()
 	rc.LeaderLeaseTimeout = cfg.libraryTimeout()
 	// It is how long a peer that has come back waits for the log in a cluster without writes, and how often followers are
-	// woken there beside the heartbeats. Of commits nudge.go tells them at once.
+	// woken there beside the heartbeats. Of commits nudge.go tells them promptly.
 	rc.CommitTimeout = min(max(50*time.Millisecond, cfg.HeartbeatTimeout/2), 500*time.Millisecond)
 	if cfg.faults.commitTimeout != 0 {
 		rc.CommitTimeout = cfg.faults.commitTimeout

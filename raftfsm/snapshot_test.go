@@ -115,7 +115,7 @@ func bareFSM() *fsm {
 	f.barrier = func(uint64) {}
 	f.lease = func(store.LeaseChange) {}
 	f.restored = func(*session) {}
-	f.committed = func(uint64, uint64) {}
+	f.committed = func(uint64, uint64, []PeerID) {}
 	close(f.ready)
 	f.fatal = func(err error) { panic(err) }
 	return f

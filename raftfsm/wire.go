@@ -42,9 +42,9 @@ func (n *Node) wireComponents(markFile *sealedFile, stored watermark, left []uin
 		env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, leader: n.lead, prop: n.prop, confirms: n.confirms,
 		leases: map[int64]*timedLease{}, wake: make(chan struct{}, 1),
 	}
-	nudge := &nudger{
+	n.nudges = &nudger{
 		env: n.env, raft: n.raft, peers: n.peers,
-		busy: map[PeerID]bool{},
+		gap: burstGap, delay: nudgeDelay, awaited: map[PeerID]uint64{}, busy: map[PeerID]bool{},
 	}
 
 	n.members = &membership{
@@ -75,7 +75,7 @@ func (n *Node) wireComponents(markFile *sealedFile, stored watermark, left []uin
 	n.fsm.barrier = n.lead.applied
 	n.fsm.lease = n.leases.changed
 	n.fsm.restored = n.prop.restored
-	n.fsm.committed = nudge.committed
+	n.fsm.committed = n.nudges.committed
 	n.fsm.applying = func() func() {
 		began := time.Now()
 		return func() { n.env.metrics.apply.Observe(time.Since(began).Seconds()) }
