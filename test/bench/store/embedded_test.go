@@ -36,7 +36,7 @@ func embedded(t *testing.T, s scale) []figure.Figure {
 				return load.Drive(t, n, s.limits, selfCPU, func(i int, call int64) error {
 					ctx, cancel := context.WithTimeout(context.Background(), patience)
 					defer cancel()
-					res, err := a[i%members].Propose(ctx, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(key(call)), Value: []byte(v)}})
+					res, err := pick(a[:], n, i, call).Propose(ctx, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(key(call)), Value: []byte(v)}})
 					return errors.Join(err, res.Err)
 				})
 			},
@@ -44,7 +44,7 @@ func embedded(t *testing.T, s scale) []figure.Figure {
 				return load.Drive(t, n, s.limits, selfCPU, func(i int, call int64) error {
 					ctx, cancel := context.WithTimeout(context.Background(), patience)
 					defer cancel()
-					_, err := b[i%members].Put(ctx, key(call), v)
+					_, err := pick(b[:], n, i, call).Put(ctx, key(call), v)
 					return err
 				})
 			})

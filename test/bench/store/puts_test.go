@@ -20,6 +20,15 @@ import (
 // connections is how many connections so many clients share.
 func connections(clients int) int { return min(max(clients/16, 1), 48) }
 
+// pick returns the connection or member for a client's call. A single client uses all of them in turn. Otherwise the
+// election would decide its figure, because a put through a follower is slower than one through the leader.
+func pick[T any](targets []T, clients, client int, call int64) T {
+	if clients == 1 {
+		return targets[int(call)%len(targets)]
+	}
+	return targets[client%len(targets)]
+}
+
 // keyspace is how many different keys are written.
 const keyspace = 10_000
 
@@ -43,14 +52,14 @@ func puts(t *testing.T, s scale) []figure.Figure {
 	for _, size := range s.sizes {
 		for _, n := range s.clients {
 			round := func(c *cluster) func() load.Result {
-				conns := c.clients(t, connections(n))
+				conns := c.clients(t, max(connections(n), members))
 				v := value(size)
 				return func() load.Result {
 					defer c.profile(t, fmt.Sprintf("put %d B %d", size, n), s.limits.Time)()
 					return load.Drive(t, n, s.limits, func() time.Duration { return c.cpu(t) }, func(i int, call int64) error {
 						ctx, cancel := context.WithTimeout(context.Background(), patience)
 						defer cancel()
-						_, err := conns[i%len(conns)].Put(ctx, key(call), v)
+						_, err := pick(conns, n, i, call).Put(ctx, key(call), v)
 						return err
 					})
 				}
