@@ -20,6 +20,7 @@ import (
 	serveroptions "k8s.io/kubernetes/pkg/controlplane/apiserver/options"
 	"k8s.io/kubernetes/pkg/generated/openapi"
 
+	_ "github.com/tripod-cluster/tripod/controlplane/apiserver/internal/fastequal" // It speeds up upstream's comparisons.
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/nodegraph"
 )
 
