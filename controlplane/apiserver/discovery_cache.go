@@ -14,12 +14,15 @@ const (
 	// Clients control the headers in a discoveryKey, so the number of keys and their length are limited.
 	maxCachedDiscoveryResponses = 8
 	maxDiscoveryKeyLength       = 512
+
+	openAPIV2Path = "/openapi/v2"
 )
 
 type discoveryKey struct{ path, accept, acceptEncoding string }
 
-// discoveryCache keeps the encoded responses of aggregated discovery, which are the same for all users. Upstream would
-// encode all resources again for each client. It still gets every request, with the cached ETag, so no response is stale.
+// discoveryCache keeps the responses of aggregated discovery and the compressed OpenAPI v2 document, which are the same for
+// all users. Upstream would encode or compress them again for each client. It still gets every request, with the cached
+// ETag, so no response is stale.
 type discoveryCache struct {
 	next http.Handler
 
@@ -70,12 +73,25 @@ func (c *discoveryCache) revalidate(key discoveryKey, r *http.Request) *httptest
 	return response
 }
 
-// discoveryKeyOf returns false unless r asks for aggregated discovery, and the key has all that the response depends on.
+// discoveryKeyOf returns false unless r asks for a response that is cached, and the key has all that it depends on.
 func discoveryKeyOf(r *http.Request) (discoveryKey, bool) {
-	if r.URL.Path != "/apis" && r.URL.Path != "/api" {
+	if r.URL.Path != "/apis" && r.URL.Path != "/api" && r.URL.Path != openAPIV2Path {
 		return discoveryKey{}, false
 	}
 	key := discoveryKey{path: r.URL.Path, accept: r.Header.Get("Accept"), acceptEncoding: r.Header.Get("Accept-Encoding")}
-	return key, r.Method == http.MethodGet && r.Header.Get("If-None-Match") == "" && strings.Contains(key.accept, "as=APIGroupDiscoveryList") &&
+	isCostly := strings.Contains(key.accept, "as=APIGroupDiscoveryList")
+	if key.path == openAPIV2Path {
+		isCostly = key.acceptEncoding == "gzip" // Upstream already keeps the uncompressed document.
+	}
+	return key, isCostly && r.Method == http.MethodGet && !isConditionalOrPartial(r) &&
 		len(key.accept)+len(key.acceptEncoding) <= maxDiscoveryKeyLength && !splice.MayBeIndented(r) && !splice.ResponseIsAudited(r)
+}
+
+func isConditionalOrPartial(r *http.Request) bool {
+	for name := range r.Header {
+		if name == "Range" || strings.HasPrefix(name, "If-") {
+			return true
+		}
+	}
+	return false
 }
