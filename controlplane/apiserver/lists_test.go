@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	apiextensions "k8s.io/apiextensions-apiserver/pkg/client/clientset/clientset"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -72,7 +74,11 @@ func TestList_SplicedMatchesUpstreamEncoder(t *testing.T) {
 		})
 	}()
 	for _, path := range paths {
-		for _, accept := range []string{runtime.ContentTypeJSON, runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON} {
+		accepts := []string{runtime.ContentTypeJSON, runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON}
+		if slices.Contains([]string{"ways", "services", "clusterroles"}, filepath.Base(path)) { // All resources would take too long.
+			accepts = append(accepts, runtime.ContentTypeYAML)
+		}
+		for _, accept := range accepts {
 			for _, query := range [][2]string{{"limit", "0"}, {"limit", "2"}, {"labelSelector", "n!=1"}} {
 				fetch := func(pretty ...string) []byte {
 					r := cs.RESTClient().Get().AbsPath(path).SetHeader("Accept", accept).Param("resourceVersion", at).Param("resourceVersionMatch", "Exact").Param(query[0], query[1])
@@ -91,6 +97,35 @@ func TestList_SplicedMatchesUpstreamEncoder(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Upstream folds long lines, picks a style for each string, and cannot convert some characters to YAML at all.
+func TestList_YAMLMatchesUpstreamEncoder(t *testing.T) {
+	const namespace, path = "yaml", "/api/v1/namespaces/yaml/configmaps"
+	c := start(t)
+	maps(t, c, namespace, 1)
+	create := func(name, text string) {
+		object := &corev1.ConfigMap{Name: name, Annotations: map[string]string{"text": text}, Data: map[string]string{"text": text}}
+		_, err := c.admin(t).CoreV1().ConfigMaps(namespace).Create(testContext(t), object, metav1.CreateOptions{})
+		requireNoError(t, err)
+	}
+	compare := func(query string, wantStatus int) {
+		gotResponse, got := ask(t, c, http.MethodGet, path+query, runtime.ContentTypeYAML, "", "")
+		_, want := ask(t, c, http.MethodGet, path+query+"&pretty=false", runtime.ContentTypeYAML, "", "")
+		if gotResponse.StatusCode != wantStatus || !bytes.Equal(got, want) {
+			t.Fatalf("%s: got %s with %.2000q, want %d with %.2000q", query, gotResponse.Status, got, wantStatus, want)
+		}
+	}
+	exactly := func() string {
+		return fmt.Sprintf("?resourceVersionMatch=Exact&resourceVersion=%d", c.store.Revision())
+	}
+	create("a", "\nitems: []\n\n")
+	create("b", strings.Repeat("A response of this size is compressed. ", 4000))
+	compare(exactly(), http.StatusOK)
+	compare(exactly()+"&limit=1", http.StatusOK)
+	create("c", "\x7f")
+	compare(exactly(), http.StatusInternalServerError)
+	requireNoError(t, c.admin(t).CoreV1().ConfigMaps(namespace).Delete(testContext(t), "c", metav1.DeleteOptions{}))
 }
 
 func TestList_ResponseSizeMetric(t *testing.T) {

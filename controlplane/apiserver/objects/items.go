@@ -106,6 +106,8 @@ func marshal(o any, mediaType string) ([]byte, error) {
 		return json.Marshal(o)
 	case runtime.ContentTypeCBOR:
 		return cbor.Marshal(o)
+	case runtime.ContentTypeYAML:
+		return splice.MarshalYAMLItem(o)
 	}
 	m, ok := o.(interface{ Marshal() ([]byte, error) })
 	if !ok {

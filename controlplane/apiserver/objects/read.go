@@ -214,11 +214,12 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 		return err
 	}
 	r.metrics.recordList(scan.usedIndex, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
-	isStreamed := len(selected) > 0 && r.canEncodeItems(selected) && splice.SetItems(ctx, r.c.Name, listItems{r, selected})
+	items, canSplice := listItems{r, selected}, len(selected) > 0 && r.canEncodeItems(selected)
+	isStreamed := canSplice && splice.SetItems(ctx, r.c.Name, items)
 	if err := reserveList(ctx, selected, isStreamed); err != nil {
 		return err
 	}
-	if isStreamed {
+	if isStreamed || canSplice && splice.SetYAMLItems(ctx, r.c.Name, items) {
 		selected = nil
 	}
 	if err := r.setListItems(ctx, list, selected); err != nil {

@@ -6,5 +6,6 @@
 // Upstream still handles authorization, options, errors and metrics.
 //
 // Splicing is only enabled if the response is certain to be a plain list, a list of metadata or a table. It is not used
-// for YAML, for indented output, or for a response that the audit log has to record.
+// for indented output, or for a response that the audit log has to record. The items of a YAML list are all encoded before
+// the response begins (yaml.go).
 package splice

@@ -24,14 +24,15 @@ type layout struct {
 }
 
 var layouts = map[string]layout{
-	runtime.ContentTypeJSON:     {isCompleteJSON, splitAroundItemsJSON, itemPrefixJSON},
+	runtime.ContentTypeJSON:     {endsWithNewline, splitAroundItemsJSON, itemPrefixJSON},
 	runtime.ContentTypeProtobuf: {isCompleteProtobuf, splitAroundItemsProtobuf, itemPrefixProtobuf},
-	runtime.ContentTypeCBOR:     {isCompleteCBOR, splitAroundItemsCBOR, itemPrefixCBOR},
+	runtime.ContentTypeCBOR:     {isCompleteCBOR, splitAroundItemsCBOR, noItemPrefix},
+	runtime.ContentTypeYAML:     {endsWithNewline, splitAroundItemsYAML, noItemPrefix},
 }
 
 var errNotEmptyList = errors.New("the handler's response is not an empty list")
 
-func isCompleteJSON(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
+func endsWithNewline(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
 
 // splitAroundItemsJSON cannot match inside a string, because quotes are escaped there.
 func splitAroundItemsJSON(empty []byte, items Items, _ *Format) (head, end []byte, err error) {
@@ -145,4 +146,4 @@ func splitAroundItemsCBOR(empty []byte, items Items, _ *Format) (head, end []byt
 	return head, end, nil
 }
 
-func itemPrefixCBOR(b []byte, _ Items, _ int, _ *Format) ([]byte, error) { return b, nil }
+func noItemPrefix(b []byte, _ Items, _ int, _ *Format) ([]byte, error) { return b, nil }

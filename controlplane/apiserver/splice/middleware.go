@@ -47,11 +47,20 @@ type Items interface {
 
 type writerKey struct{}
 
+// writerOf returns nil unless the request of ctx lists resource, and its response can still get items.
+func writerOf(ctx context.Context, resource schema.GroupResource) *writer {
+	w, ok := ctx.Value(writerKey{}).(*writer)
+	if !ok || w.items != nil || w.info.APIGroup != resource.Group || w.info.Resource != resource.Resource {
+		return nil
+	}
+	return w
+}
+
 // SetItems registers items for the response to the request of ctx. If it returns true, the caller must return an empty
 // list.
 func SetItems(ctx context.Context, resource schema.GroupResource, items Items) bool {
-	w, ok := ctx.Value(writerKey{}).(*writer)
-	if !ok || w.items != nil || w.info.APIGroup != resource.Group || w.info.Resource != resource.Resource {
+	w := writerOf(ctx, resource)
+	if w == nil || acceptsOnlyYAML(w.request) {
 		return false
 	}
 	convertible, ok := items.(ConvertibleItems)
@@ -99,7 +108,7 @@ func canSplice(r *http.Request) bool {
 	if ResponseIsAudited(r) || MayBeIndented(r) {
 		return false
 	}
-	if requestedConversion(r) != "" {
+	if requestedConversion(r) != "" || acceptsOnlyYAML(r) {
 		return true
 	}
 	for clause := range strings.SplitSeq(r.Header.Get("Accept"), ",") {

@@ -66,9 +66,8 @@ func (w *writer) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	w.buffering = false
-	gv := schema.GroupVersion{Group: w.info.APIGroup, Version: w.info.APIVersion}
 	out := &countingWriter{w: w.ResponseWriter}
-	err := w.writeSplicedList(out, l, newFormat(mediaType, gv, w.conversion))
+	err := w.writeSplicedList(out, l, w.format(mediaType))
 	if out.err != nil {
 		return 0, out.err // the client has disconnected
 	}
@@ -79,6 +78,10 @@ func (w *writer) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	return max(len(p), out.n-(len(w.encodedEmptyList)-len(p))), nil
+}
+
+func (w *writer) format(mediaType string) *Format {
+	return newFormat(mediaType, schema.GroupVersion{Group: w.info.APIGroup, Version: w.info.APIVersion}, w.conversion)
 }
 
 // abort resets the stream, so that no client mistakes a partial list for a complete one.

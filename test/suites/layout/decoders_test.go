@@ -48,6 +48,7 @@ var uncheckedDecoders = map[string]string{
 	"controllers/clusternetworkpolicy.embeddedCRD":         builtInYAML,
 	"controllers/loadbalancer.definition":                  builtInYAML,
 	"features/diagnostics/peer/supportbundle.decodeObject": storedObject,
+	"controlplane/apiserver/splice.MarshalYAMLItem":        storedObject,
 	"controlplane/hostclient.storedNodes":                  storedObject,
 	"features/restore/restorestate.decode":                 storedObject,
 	"features/restore/restorestate.decodeBuiltInObject":    storedObject,
