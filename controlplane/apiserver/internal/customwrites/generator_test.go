@@ -137,16 +137,21 @@ func (g *generator) newCall() call {
 		return call{method: http.MethodDelete, path: c.path}
 	case n < 3:
 		return call{method: http.MethodGet, path: pick(g.Rand, c.path, collection)}
-	case n < 4:
-		return call{method: c.method, path: c.path + "/scale", contentType: "application/merge-patch+json", body: `{"spec":{"replicas":2}}`}
 	case n < 6:
+		c.path += "/scale" + query
+		c.body = fmt.Sprintf(`{"apiVersion":"autoscaling/v1","kind":"Scale","metadata":{"name":%q},"spec":{"replicas":%d}}`, name, pick(g.Rand, 1, 2, 3, 9, -1))
+		if c.contentType = pick(g.Rand, "application/json", "application/merge-patch+json", "application/apply-patch+yaml"); c.contentType == "application/json" {
+			c.method = http.MethodPut
+		}
+		return c
+	case n < 8:
 		c.contentType, c.path = "application/json-patch+json", c.path+subresource+query
 		c.body = fmt.Sprintf(`[{"op":"remove","path":%q}]`, pick(g.Rand, "/spec/ports/0", "/spec/env", "/status", "/metadata/finalizers", "/metadata/annotations"))
 		return c
-	case n < 10:
+	case n < 12:
 		c.method, c.path, subresource = http.MethodPost, collection, ""
 		g.edit(object, "", 12)
-	case n < 18:
+	case n < 19:
 		c.method = http.MethodPut
 		if live, err := jsonobject.Parse(g.current(c.path)); err == nil && live.Content["kind"] == "Widget" {
 			object = live.Content

@@ -79,7 +79,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func isWrite(info *request.RequestInfo) bool {
 	isUpdate := info.Verb == "update" || info.Verb == "patch"
-	return info.IsResourceRequest && (info.Subresource == "" && (isUpdate || info.Verb == "create") || info.Subresource == "status" && isUpdate)
+	return info.IsResourceRequest && (info.Subresource == "" && (isUpdate || info.Verb == "create") || info.Subresource != "" && isUpdate)
 }
 
 // routeOf returns nil if upstream has to serve the request, as it does the first one after a change of the CRD.
@@ -117,8 +117,16 @@ func isSettled(crd *apiextensionsv1.CustomResourceDefinition) bool {
 
 func hasPath(spec *apiextensionsv1.CustomResourceDefinitionSpec, info *request.RequestInfo) bool {
 	version, isNamespaced := currentVersion(spec, info.APIVersion), spec.Scope == apiextensionsv1.NamespaceScoped
-	return version != nil && isNamespaced == (info.Namespace != "") &&
-		(info.Subresource == "" || version.Subresources != nil && version.Subresources.Status != nil)
+	if version == nil || isNamespaced != (info.Namespace != "") {
+		return false
+	}
+	switch info.Subresource {
+	case "status":
+		return version.Subresources != nil && version.Subresources.Status != nil
+	case "scale":
+		return version.Subresources != nil && version.Subresources.Scale != nil
+	}
+	return info.Subresource == ""
 }
 
 // currentVersion returns nil unless the version is served and not deprecated.

@@ -13,6 +13,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apiserver/pkg/endpoints/request"
+
+	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/unexported"
 )
 
 // schemaEdits are the successive schemas of a test. Stored objects can be invalid under the later ones.
@@ -110,6 +113,27 @@ func TestWrites_RetryAfterConflictInStore(t *testing.T) {
 			before := fast.fastWrites
 			if code := requireSameOutcome(t, fast, upstream, c); code != http.StatusOK || fast.fastWrites != before+3 {
 				t.Errorf("got %d after %d attempts of both writes, want 200 after 3", code, fast.fastWrites-before)
+			}
+		}
+	})
+}
+
+func TestScale_MatchesUpstreamAfterConflictInStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		crd := newCRD(false, schemaEdits[0])
+		fast, upstream := newServer(t, crd, true), newServer(t, crd, false)
+		requireSameOutcome(t, fast, upstream, applyCall("a", `{"replicas":1}`))
+		ours := unexported.Field[map[string]http.Handler](&unexported.Reader{}, fast.paths, "prefixToHandler")[pathPrefix].(*handler)
+		info := &request.RequestInfo{APIGroup: "example.com", APIVersion: "v1", Namespace: "ns", Resource: "widgets", Subresource: "scale"}
+		if ours.routeOf(info) == nil {
+			t.Fatal("got no route for the scale subresource, want one")
+		}
+		for i, step := range []struct{ replicas, want int }{{2, http.StatusOK}, {2, http.StatusOK}, {-1, http.StatusUnprocessableEntity}, {3, http.StatusOK}} {
+			for _, s := range []*server{fast, upstream} {
+				s.duringAdmission = func() { s.serve(mergeCall("a", fmt.Sprintf(`{"spec":{"size":%d}}`, i))) }
+			}
+			if code := requireSameOutcome(t, fast, upstream, mergeCall("a/scale", fmt.Sprintf(`{"spec":{"replicas":%d}}`, step.replicas))); code != step.want {
+				t.Errorf("%+v: got %d", step, code)
 			}
 		}
 	})

@@ -79,6 +79,7 @@ func must[T any](value T, err error) T {
 // a synctest bubble, which gives two servers the same timestamps.
 type server struct {
 	handler http.Handler
+	paths   *mux.PathRecorderMux
 	crds    *fake.Clientset
 	store   *store.Store
 	// observed has what admission, the conversion webhook and the audit log have got during the current request.
@@ -113,6 +114,7 @@ func newServer(t *testing.T, crd *apiextensionsv1.CustomResourceDefinition, isFa
 			t.Fatal(err)
 		}
 	}
+	s.paths = paths
 	s.handler = filters.WithAudit(filters.WithWarningRecorder(paths), s, policy.NewFakePolicyRuleEvaluator(auditinternal.LevelRequestResponse, nil), nil)
 	s.handler = filters.WithAuditInit(filters.WithRequestInfo(s.handler, &request.RequestInfoFactory{APIPrefixes: sets.NewString("apis")}))
 

@@ -31,10 +31,11 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/unexported"
 )
 
-// route serves the writes to one version of a custom resource, or to its status. It is immutable.
+// route serves the writes to one version of a custom resource, or to one of its subresources. It is immutable.
 type route struct {
 	scope     handlers.RequestScope
 	store     *registry.Store
+	scale     *customresource.ScaleREST // nil except for the scale subresource
 	admission admissionChain
 	// requests delays the removal of the storage after a change of the CRD.
 	requests *waitgroup.SafeWaitGroup
@@ -97,6 +98,13 @@ func newRoutes(servingInfo any, version string, admission admissionChain) (route
 		status.remainingUpdateChecks = customresource.NewStatusStrategy(remaining)
 		built["status"] = &status
 	}
+	scaleScope := unexported.Field[map[string]*handlers.RequestScope](&r, servingInfo, "scaleRequestScopes")[version]
+	if storages[version].Scale != nil && scaleScope != nil {
+		scale := resource
+		scale.scope, scale.scale = *scaleScope, storages[version].Scale
+		scale.store = unexported.Field[*registry.Store](&r, scale.scale, "store")
+		built["scale"] = &scale
+	}
 	if r.Err != nil {
 		return nil, r.Err
 	}
@@ -114,9 +122,26 @@ func statusResetFields(storages map[string]customresource.CustomResourceStorage)
 }
 
 func (r *route) serve(response http.ResponseWriter, req *http.Request, info *request.RequestInfo) {
+	newHandler := r.newObjectHandler
+	if r.scale != nil {
+		newHandler = r.newScaleHandler
+	}
+	serve, err := newHandler(req, info.Verb)
+	if err != nil {
+		responsewriters.InternalError(response, req, err)
+		return
+	}
+	serve = metrics.InstrumentHandlerFunc(strings.ToUpper(info.Verb), info.APIGroup, info.APIVersion, info.Resource, info.Subresource,
+		metrics.CleanScope(info), metrics.APIServerComponent, false, "", serve)
+	isLongRunning := func(*http.Request, *request.RequestInfo) bool { return false }
+	filters.WithWaitGroup(serve, isLongRunning, r.requests).ServeHTTP(response, req)
+}
+
+// newObjectHandler returns the handler of one write to an object or to its status. It may replace the request's body.
+func (r *route) newObjectHandler(req *http.Request, verb string) (http.HandlerFunc, error) {
 	w := newWrite(r)
 	scope := r.scope
-	isApply := info.Verb == "patch" && strings.HasPrefix(req.Header.Get("Content-Type"), "application/apply-patch")
+	isApply := verb == "patch" && strings.HasPrefix(req.Header.Get("Content-Type"), "application/apply-patch")
 	if isApply && req.Header.Get("Content-Type") == string(types.ApplyYAMLPatchType) {
 		if text, complete := requestlimits.PeekBody(req, scope.MaxRequestBodyBytes); complete {
 			w.applyBody = applyjson.Replace(req, text, scope.Kind)
@@ -124,24 +149,17 @@ func (r *route) serve(response http.ResponseWriter, req *http.Request, info *req
 	}
 	fieldManager, err := w.newFieldManager(isApply)
 	if err != nil {
-		responsewriters.InternalError(response, req, err)
-		return
+		return nil, err
 	}
 	scope.FieldManager = fieldManager
 
-	var serve http.HandlerFunc
-	switch info.Verb {
+	switch verb {
 	case "create":
-		serve = handlers.CreateResource(w, &scope, hidingAdmission{r.admission, w})
+		return handlers.CreateResource(w, &scope, hidingAdmission{r.admission, w}), nil
 	case "update":
-		serve = handlers.UpdateResource(w, &scope, hidingAdmission{r.admission, w})
-	default:
-		serve = handlers.PatchResource(w, &scope, hidingAdmission{r.admission, w}, patchTypes())
+		return handlers.UpdateResource(w, &scope, hidingAdmission{r.admission, w}), nil
 	}
-	serve = metrics.InstrumentHandlerFunc(strings.ToUpper(info.Verb), info.APIGroup, info.APIVersion, info.Resource, info.Subresource,
-		metrics.CleanScope(info), metrics.APIServerComponent, false, "", serve)
-	isLongRunning := func(*http.Request, *request.RequestInfo) bool { return false }
-	filters.WithWaitGroup(serve, isLongRunning, r.requests).ServeHTTP(response, req)
+	return handlers.PatchResource(w, &scope, hidingAdmission{r.admission, w}, patchTypes()), nil
 }
 
 func patchTypes() []string {
