@@ -2,6 +2,8 @@ package customwrites
 
 import (
 	"maps"
+	"slices"
+	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -84,6 +86,15 @@ func (d decoder) decodeNewMembers(doc jsonobject.Document) (map[string]any, bool
 		}
 		if isObject && m.Name == "metadata" {
 			value, sets = withoutFieldSets(value)
+			key, ok := d.unchanged.keyOfValue("metadata", withFixedCounters(value))
+			if !ok {
+				return nil, false
+			}
+			if key.hasPassed() {
+				known, value, sets = append(known, m.Name), map[string]any{}, nil
+			} else {
+				unknown[m.Name] = key
+			}
 			rest.output = append(rest.output, `"metadata":`...)
 			if err := rest.appendValue(value, 1); err != nil {
 				return nil, false
@@ -133,6 +144,38 @@ func withoutFieldSets(metadata map[string]any) (map[string]any, []map[string]any
 	metadata = maps.Clone(metadata)
 	metadata["managedFields"] = emptied
 	return metadata, sets
+}
+
+// withFixedCounters returns a copy of metadata with constants for the values that differ between the versions of an object.
+// It replaces only values that upstream's decoders keep as they are, so both forms stay unchanged or neither does.
+func withFixedCounters(metadata map[string]any) map[string]any {
+	metadata = maps.Clone(metadata)
+	if version, _ := metadata["resourceVersion"].(string); version != "" {
+		metadata["resourceVersion"] = "1"
+	}
+	if generation, _ := metadata["generation"].(int64); generation > 0 {
+		metadata["generation"] = int64(1)
+	}
+	entries, _ := metadata["managedFields"].([]any)
+	if len(entries) == 0 {
+		return metadata
+	}
+	entries = slices.Clone(entries)
+	for i, item := range entries {
+		entry, _ := fieldSetOf(item)
+		if text, _ := entry["time"].(string); isCanonicalTime(text) {
+			entry = maps.Clone(entry)
+			entry["time"], entries[i] = "2000-01-01T00:00:00Z", entry
+		}
+	}
+	metadata["managedFields"] = entries
+	return metadata
+}
+
+// isCanonicalTime reports whether metav1.Time encodes the time as the same text.
+func isCanonicalTime(text string) bool {
+	t, err := time.Parse(time.RFC3339, text)
+	return err == nil && !t.IsZero() && t.UTC().Format(time.RFC3339) == text
 }
 
 // restoreFieldSets returns false if the decoder has dropped malformed managed fields.

@@ -6,7 +6,8 @@
 //
 //   - JSON is parsed and encoded without reflection (package jsonobject, encode.go).
 //   - The JSON of a server-side apply is not parsed as YAML (package applyjson).
-//   - A top-level field that is known to need no pruning or defaults is only parsed (decoder.go).
+//   - A top-level field that is known to need no pruning or defaults is only parsed (decoder.go). So is metadata that
+//     differs from an earlier version only in its counters, times and sets of managed fields.
 //   - The field manager does not see the parts of an object that a write leaves alone (fieldmanager.go).
 //   - After admission, the sets of managed fields are replaced by short placeholders (fieldsets.go).
 //   - A part of an object that has passed validation is not validated again (validation.go).

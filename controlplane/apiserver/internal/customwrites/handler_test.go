@@ -158,6 +158,35 @@ func TestWrites_RecordedPassDoesNotCoverTransition(t *testing.T) {
 	})
 }
 
+// Each value follows one that has been recorded as unchanged, and is sent twice so that it can be recorded itself.
+func TestWrites_RecordedMetadataDoesNotCoverOddValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		crd := newCRD(false, schemaEdits[0])
+		fast, upstream := newServer(t, crd, true), newServer(t, crd, false)
+		requireSameOutcome(t, fast, upstream, applyCall("a", `{"replicas":1}`))
+		for _, field := range []struct {
+			format string
+			values []string
+		}{
+			{`"generation":%s`, []string{`3`, `9223372036854775807`, `0`, `-1`, `1.0`, `1.5`, `"1"`, `null`}},
+			{`"resourceVersion":%s`, []string{`"7"`, `"<é>"`, `""`, `1`, `null`}},
+			{`"managedFields":[{"manager":"m","operation":"Update","fieldsV1":{"f:spec":{}},"time":%s}]`, []string{
+				`"2020-02-03T04:05:06Z"`, `"9999-12-31T23:59:59Z"`, `"0000-01-01T00:00:00Z"`, `"0001-01-01T00:00:00Z"`,
+				`"2020-02-03T04:05:06+01:00"`, `"2020-02-03T04:05:06.5Z"`, `"2020-02-03T4:05:06Z"`, `"noon"`, `""`, `1`, `null`,
+			}},
+		} {
+			for _, value := range field.values {
+				for replicas := range 2 { // The audit event has the decoded request.
+					requireSameOutcome(t, fast, upstream, call{
+						method: http.MethodPost, path: widgets + "?dryRun=All", contentType: "application/json",
+						body: fmt.Sprintf(`{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"b",%s},"spec":{"replicas":%d}}`, fmt.Sprintf(field.format, value), replicas+1),
+					})
+				}
+			}
+		}
+	})
+}
+
 func TestWrites_TerminatingCRDRefusesCreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		crd := newCRD(false, schemaEdits[0])
