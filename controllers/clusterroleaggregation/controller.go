@@ -83,6 +83,7 @@ func aggregate(role *rbacv1.ClusterRole, all []*rbacv1.ClusterRole) ([]rbacv1.Po
 	slices.SortFunc(sorted, func(a, b *rbacv1.ClusterRole) int { return cmp.Compare(a.Name, b.Name) })
 	var rules []rbacv1.PolicyRule
 	taken := map[string]bool{role.Name: true}
+	seen := map[string]bool{} // by the protobuf encoding of a rule
 	for i := range role.AggregationRule.ClusterRoleSelectors {
 		s, err := metav1.LabelSelectorAsSelector(&role.AggregationRule.ClusterRoleSelectors[i])
 		if err != nil {
@@ -94,7 +95,12 @@ func aggregate(role *rbacv1.ClusterRole, all []*rbacv1.ClusterRole) ([]rbacv1.Po
 			}
 			taken[r.Name] = true
 			for _, rule := range r.Rules {
-				if !slices.ContainsFunc(rules, func(have rbacv1.PolicyRule) bool { return equality.Semantic.DeepEqual(have, rule) }) {
+				encoded, err := rule.Marshal()
+				if err != nil {
+					return nil, err
+				}
+				if !seen[string(encoded)] {
+					seen[string(encoded)] = true
 					rules = append(rules, rule)
 				}
 			}
