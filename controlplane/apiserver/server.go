@@ -151,6 +151,7 @@ func (s *Server) build() error {
 	s.sessions = detachNodeRequests(front, s.settings.Handlers)
 	router := newCachingRouter(s.generic)
 	s.generic.SkipOpenAPIInstallation = true // openapidocs replaces it
+	openapidocs.SetOperationNamer(s.generic.OpenAPIConfig, s.generic.OpenAPIV3Config)
 	chain, err := config.Complete()
 	if err != nil {
 		return err
