@@ -51,7 +51,7 @@ PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
 # PGO=FILE optimizes controld with a CPU profile. That recompiles all its dependencies, so it is only for releases.
 ifneq ($(PGO),)
-$(if $(shell test -f '$(PGO)' -a -s '$(PGO)' && echo ok),,$(error PGO=$(PGO) is missing or empty: docs/applications/packing.md shows how to record a profile))
+$(if $(shell test -f '$(PGO)' -a -s '$(PGO)' && echo ok),,$(error PGO=$(PGO) is missing or empty: docs/develop/releasing.md shows how to record a profile))
 $(if $(filter-out build deb bundle,$(MAKECMDGOALS)),$(error PGO applies only to the targets build, deb and bundle))
 endif
 WITHOUT_PGO := $(filter-out $(if $(PGO),./cmd/controld),$(PROGRAMS))

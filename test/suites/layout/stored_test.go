@@ -51,6 +51,8 @@ var (
 		"seccomp":             "the operator's profiles",
 
 		"secrets/ceph.keyring": "Ceph's, in the operator's export of the site file",
+
+		"/sys/fs/cgroup/unified/cgroup.controllers": "the kernel's",
 	}
 )
 
