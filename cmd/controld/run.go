@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/api/siteconfig"
 	"github.com/tripod-cluster/tripod/cmd/controld/daemon"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/internal/startupgc"
 	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/host/sandbox"
@@ -63,6 +64,7 @@ command.`,
 					set(n.LogLevel)
 				}
 			}
+			startupgc.End()
 			heap.Bound()
 			err = daemon.Run(c.Context(), cfg, daemon.Options{Version: version, Log: log, Load: f.load, ConfigPath: f.config, Reloads: reloads, Started: started})
 			if errors.Is(err, daemon.ErrStartAgain) && c.Context().Err() == nil {
