@@ -28,7 +28,7 @@ type Access struct {
 }
 
 func (a Attachment) check() error {
-	if !nodeNamePattern.MatchString(a.Node) {
+	if !nodeNamePattern().MatchString(a.Node) {
 		return fmt.Errorf("invalid node name %q: it must be a DNS name in lower case", a.Node)
 	}
 	if err := checkName("volume", a.Volume); err != nil {

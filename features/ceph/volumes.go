@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"sync"
 )
 
 // Volumes manages the volumes of a BlockPool or a FileSystem. Sizes are in bytes.
@@ -51,13 +52,13 @@ func (s Snapshot) check() error {
 
 // Names become parts of command lines, user names and capabilities, where other characters have a meaning.
 var (
-	namePattern     = regexp.MustCompile(`^[a-z0-9][-a-z0-9]{0,62}$`)
+	namePattern     = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][-a-z0-9]{0,62}$`) })
 	poolNamePattern = regexp.MustCompile(`^\w[-.\w]*$`)
-	nodeNamePattern = regexp.MustCompile(`^[a-z0-9][-.a-z0-9]{0,252}$`)
+	nodeNamePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][-.a-z0-9]{0,252}$`) })
 )
 
 func checkName(kind, name string) error {
-	if !namePattern.MatchString(name) {
+	if !namePattern().MatchString(name) {
 		return fmt.Errorf("invalid %s name %q: use at most 63 lower case letters, digits and -", kind, name)
 	}
 	return nil

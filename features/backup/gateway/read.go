@@ -69,7 +69,7 @@ func (r *repository) list(x *exchange, t target) error {
 	fmt.Fprint(out, "[")
 	err := t.store.List(x.ctx, t.name, func(object sitebackup.Object) error {
 		id := path.Base(object.Name)
-		if !pathPattern.MatchString(t.kind+"/"+id) || r.target(t.kind, id).name != object.Name {
+		if !pathPattern().MatchString(t.kind+"/"+id) || r.target(t.kind, id).name != object.Name {
 			return nil // Another program has left this file.
 		}
 		_, err := fmt.Fprintf(out, `%s{"name":%q,"size":%d}`, separator, id, object.Bytes)

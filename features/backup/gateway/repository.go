@@ -9,6 +9,7 @@ import (
 	"path"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/tripod-cluster/tripod/api/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -18,8 +19,10 @@ import (
 const maxRequests = 16
 
 var (
-	repositoryPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$`)
-	pathPattern       = regexp.MustCompile(`^(|config|(data|index|keys|locks|snapshots)/([0-9a-f]{64})?)$`)
+	repositoryPattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$`) })
+	pathPattern       = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^(|config|(data|index|keys|locks|snapshots)/([0-9a-f]{64})?)$`)
+	})
 
 	errForbidden = refusal(http.StatusForbidden, "this job may not make this change to the repository")
 )
@@ -97,7 +100,7 @@ func (r *repository) serve(ctx context.Context, w http.ResponseWriter, request *
 }
 
 func (r *repository) dispatch(x *exchange, path string) error {
-	if !repositoryPattern.MatchString(r.name) || !pathPattern.MatchString(path) {
+	if !repositoryPattern().MatchString(r.name) || !pathPattern().MatchString(path) {
 		return refusal(http.StatusBadRequest, "the path is not part of a restic repository")
 	}
 	select {

@@ -7,11 +7,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 )
 
 // knownCause matches texts that cannot be part of a file's name, unless the name quotes them.
-var knownCause = func() *regexp.Regexp {
+var knownCause = sync.OnceValue(func() *regexp.Regexp {
 	causes := []string{
 		damageText.String(), "wrong password or no key found", "repository does not exist", "repository is already locked",
 		"signal: killed", "out of memory", unreadableXattrText,
@@ -22,7 +23,7 @@ var knownCause = func() *regexp.Regexp {
 	pattern := regexp.MustCompile(strings.Join(causes, "|"))
 	pattern.Longest()
 	return pattern
-}()
+})
 
 // CausesWithoutNames reports whether the text of an error can have the name of a saved file. If so, it returns the causes in
 // that text, which may be stored without encryption.
@@ -35,7 +36,7 @@ func CausesWithoutNames(err error) (causes []string, hasNames bool) {
 	if !isExit && !isPath && !errors.Is(err, errIncomplete) {
 		return nil, false
 	}
-	causes = knownCause.FindAllString(err.Error(), -1)
+	causes = knownCause().FindAllString(err.Error(), -1)
 	slices.Sort(causes)
 	return slices.Compact(causes), true
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 	"regexp"
+	"sync"
 
 	"github.com/tripod-cluster/tripod/api/upkeepapi"
 )
@@ -21,10 +22,10 @@ const (
 // These patterns exclude every character that has a meaning in apt's configuration files. A version must not end in
 // "-", which apt-get reads as a request to remove the package.
 var (
-	passwordPattern = regexp.MustCompile(`^[A-Za-z0-9]{0,256}$`)
-	taskIDPattern   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:+-]{0,255}$`)
-	packagePattern  = regexp.MustCompile(`^[a-z0-9][a-z0-9+.-]{0,255}(:[a-z0-9-]{1,32})?$`)
-	versionPattern  = regexp.MustCompile(`^[0-9]([A-Za-z0-9.+~:-]{0,254}[A-Za-z0-9.+~])?$`)
+	passwordPattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9]{0,256}$`) })
+	taskIDPattern   = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:+-]{0,255}$`) })
+	packagePattern  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][a-z0-9+.-]{0,255}(:[a-z0-9-]{1,32})?$`) })
+	versionPattern  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[0-9]([A-Za-z0-9.+~:-]{0,254}[A-Za-z0-9.+~])?$`) })
 )
 
 // validateApt checks every value that the Agent writes to apt's configuration. A nil Apt is valid.
@@ -34,9 +35,9 @@ func validateApt(a *upkeepapi.Apt) error {
 		return nil
 	case len(a.Peers) > maxPeers:
 		return fmt.Errorf("more than %d peers are listed", maxPeers)
-	case !passwordPattern.MatchString(a.Password) || !passwordPattern.MatchString(a.PeerPassword):
+	case !passwordPattern().MatchString(a.Password) || !passwordPattern().MatchString(a.PeerPassword):
 		return errors.New("a password is too long or not alphanumeric")
-	case a.Version != "" && !versionPattern.MatchString(a.Version):
+	case a.Version != "" && !versionPattern().MatchString(a.Version):
 		return fmt.Errorf("%.80q is not a Debian version", a.Version)
 	case !containsOnlyCertificates(a.CA):
 		return errors.New("the CA bundle is not a list of PEM certificates")
@@ -55,15 +56,15 @@ func validateApt(a *upkeepapi.Apt) error {
 // validateTask checks every value that the Agent passes to apt-get and dpkg. runAction rejects an unknown action.
 func validateTask(t upkeepapi.Task) error {
 	switch {
-	case !taskIDPattern.MatchString(t.ID):
+	case !taskIDPattern().MatchString(t.ID):
 		return fmt.Errorf("%.80q is not a task ID", t.ID)
 	case len(t.Packages) > maxTaskPackages:
 		return fmt.Errorf("more than %d packages are listed", maxTaskPackages)
-	case t.RollbackFrom != "" && !versionPattern.MatchString(t.RollbackFrom):
+	case t.RollbackFrom != "" && !versionPattern().MatchString(t.RollbackFrom):
 		return fmt.Errorf("%.80q is not a Debian version", t.RollbackFrom)
 	}
 	for name, version := range t.Packages {
-		if !packagePattern.MatchString(name) || !versionPattern.MatchString(version) {
+		if !packagePattern().MatchString(name) || !versionPattern().MatchString(version) {
 			return fmt.Errorf("%.80q and %.80q are not a Debian package name and version", name, version)
 		}
 	}

@@ -8,13 +8,14 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/tripod-cluster/tripod/api/health"
 	"github.com/tripod-cluster/tripod/features/diagnostics/doctor"
 )
 
 // plainChainName matches the names that are safe in a suggested shell command.
-var plainChainName = regexp.MustCompile(`^\w{1,8}( \w[\w.-]{0,255}){2}$`)
+var plainChainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\w{1,8}( \w[\w.-]{0,255}){2}$`) })
 
 // failedPath is a direction between two endpoints in which full-size packets were not acknowledged.
 type failedPath struct {
@@ -152,7 +153,7 @@ func firewallWarning(host string, rule doctor.FirewallRule) health.Warning {
 		change = fmt.Sprintf("Accept the pod network before that rule, or run `nft delete rule %s` if the rule is a mistake.", name)
 	}
 	w := health.New(health.FirewallRuleSuspected, host, health.Truncate(message, maxTextBytes)).WithSubject(health.Truncate(name, maxTextBytes))
-	if !plainChainName.MatchString(rule.Chain) {
+	if !plainChainName().MatchString(rule.Chain) {
 		return w
 	}
 	return w.WithNextStep(fmt.Sprintf("Read the chain with `nft -a list chain %s`. %s Make the same change in the firewall's configuration.", rule.Chain, change))

@@ -3,6 +3,7 @@ package remote
 import (
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // allowedWaits matches the start of a message that a namespace's user may see. Messages can quote drivers, extenders
@@ -78,9 +79,12 @@ var allowedDeciders = compileAllowlist("",
 	`DefaultPreemption|DynamicResources|InterPodAffinity|PodTopologySpread|TaintToleration`,
 )
 
-func compileAllowlist(prefix string, patterns ...string) *regexp.Regexp {
-	expression := "^" + prefix + "(" + strings.Join(patterns, "|") + ")"
-	allowlist := regexp.MustCompile(strings.ReplaceAll(expression, "NAME", `[\w./-]+`))
-	allowlist.Longest()
-	return allowlist
+// compileAllowlist compiles on first use, because every controld command would otherwise pay for it.
+func compileAllowlist(prefix string, patterns ...string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp {
+		expression := "^" + prefix + "(" + strings.Join(patterns, "|") + ")"
+		allowlist := regexp.MustCompile(strings.ReplaceAll(expression, "NAME", `[\w./-]+`))
+		allowlist.Longest()
+		return allowlist
+	})
 }

@@ -43,7 +43,7 @@ var missingAmount = regexp.MustCompile(`\b(needs|and) [\d.]+\w* more `)
 
 func filterMessage(message string) string {
 	message = missingAmount.ReplaceAllString(message, "$1 more ")
-	allowed := allowedWaits.FindString(message)
+	allowed := allowedWaits().FindString(message)
 	if allowed == message {
 		return allowed
 	}
@@ -51,5 +51,5 @@ func filterMessage(message string) string {
 }
 
 func filterDecider(decider string) string {
-	return cmp.Or(allowedDeciders.FindString(decider), "another component")
+	return cmp.Or(allowedDeciders().FindString(decider), "another component")
 }

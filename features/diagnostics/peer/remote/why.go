@@ -16,7 +16,7 @@ func (s Server) why(ctx context.Context, q peer.WhyQuery) (peer.Why, error) {
 	why.Waits, why.Explanation = slices.Clone(why.Waits), slices.Clone(why.Explanation)
 	var texts []*string
 	for i, wait := range why.Waits {
-		if allowedWaits.FindString(wait.For) != wait.For {
+		if allowedWaits().FindString(wait.For) != wait.For {
 			texts = append(texts, &why.Waits[i].For)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -33,16 +34,18 @@ const (
 
 var (
 	storageCodec      = protobuf.NewSerializer(scheme.Scheme, scheme.Scheme)
-	identifierPattern = regexp.MustCompile(`^[\w.:-]{1,253}$`)
+	identifierPattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\w.:-]{1,253}$`) })
 	// eventPhrases matches the parts of an Event's message that are kept. The rest can quote a Secret, as the output of a
 	// probe does, or an object of another namespace.
-	eventPhrases = regexp.MustCompile(strings.Join([]string{
-		`(Liveness|Readiness|Startup) probe (failed|errored)`, `statuscode: \d{3}\b`,
-		`connection refused`, `context deadline exceeded`, `no space left on device`, `permission denied`, `exceeded quota`,
-		`Back-off (restarting failed container|pulling image)`, `Failed to pull image`, `ErrImage(Never)?Pull`, `ImagePullBackOff`,
-		`(?i:secret|configmap|persistentvolumeclaim) "[a-z0-9.-]{1,253}" not found`,
-		`Insufficient (cpu|memory|ephemeral-storage)`, `untolerated taint`, `node affinity/selector`, `unbound immediate PersistentVolumeClaims`,
-	}, "|"))
+	eventPhrases = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(strings.Join([]string{
+			`(Liveness|Readiness|Startup) probe (failed|errored)`, `statuscode: \d{3}\b`,
+			`connection refused`, `context deadline exceeded`, `no space left on device`, `permission denied`, `exceeded quota`,
+			`Back-off (restarting failed container|pulling image)`, `Failed to pull image`, `ErrImage(Never)?Pull`, `ImagePullBackOff`,
+			`(?i:secret|configmap|persistentvolumeclaim) "[a-z0-9.-]{1,253}" not found`,
+			`Insufficient (cpu|memory|ephemeral-storage)`, `untolerated taint`, `node affinity/selector`, `unbound immediate PersistentVolumeClaims`,
+		}, "|"))
+	})
 )
 
 // EventWatcher records the Events of type Warning. It follows the store, because a watch of the API would decode every
@@ -135,7 +138,7 @@ func eventEntries(event *corev1.Event) []timeline.Entry {
 	if event.Series != nil {
 		count = event.Series.Count
 	}
-	phrases := slices.Compact(eventPhrases.FindAllString(timeline.Truncate(event.Message), 3))
+	phrases := slices.Compact(eventPhrases().FindAllString(timeline.Truncate(event.Message), 3))
 	return []timeline.Entry{{
 		Kind: timeline.KindEvent, Warning: true, Object: strings.ToLower(identifier(about.Kind)) + " " + name,
 		Namespace: about.Namespace, UID: identifier(string(about.UID)), Key: fmt.Sprintf("%s/%d", event.UID, count),
@@ -145,7 +148,7 @@ func eventEntries(event *corev1.Event) []timeline.Entry {
 
 // identifier returns text if it is a name or a reason, and "" if it is free text.
 func identifier(text string) string {
-	if !identifierPattern.MatchString(text) {
+	if !identifierPattern().MatchString(text) {
 		return ""
 	}
 	return text
