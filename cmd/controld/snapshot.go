@@ -78,15 +78,13 @@ The command fails if this peer cannot catch up with the cluster. Use
 			}
 			path := filepath.Join(cfg.SnapshotDirectory, s.Name)
 			keys := snapshotKeys(c, cfg, "", false)
+			var sum string
 			if len(args) == 1 {
-				if s.Bytes, err = moveEncrypted(path, args[0], keys); err != nil {
+				if s.Bytes, sum, err = moveEncrypted(c, path, args[0], keys); err != nil {
 					return fmt.Errorf("%w; the snapshot is in %s", err, path)
 				}
 				path = args[0]
-				warnAboutRecoveryKey(c, path, keys)
-			}
-			sum, err := etcddb.Verify(path, keys.Unwrap)
-			if err != nil {
+			} else if sum, err = etcddb.Verify(path, keys.Unwrap); err != nil {
 				return err
 			}
 			out := struct {
@@ -108,30 +106,31 @@ The command fails if this peer cannot catch up with the cluster. Use
 	return c
 }
 
-// moveEncrypted moves a snapshot out of the snapshot directory, and returns its new size. It removes the original only
-// when the copy is on disk and can be read.
-func moveEncrypted(from, to string, keys snapshot.Keys) (int64, error) {
+// moveEncrypted moves a snapshot out of the snapshot directory, and returns its new size and its checksum. It removes
+// the original only when the copy is on disk and can be read.
+func moveEncrypted(c *cobra.Command, from, to string, keys snapshot.Keys) (size int64, sum string, err error) {
 	content, err := snapshot.Encrypted(from, keys.StateDir)
 	if err != nil {
-		return 0, err
+		return 0, "", err
 	}
 	defer content.Close()
 	if err := atomicfile.Write(to, content, 0o600); err != nil {
-		return 0, err
+		return 0, "", err
 	}
-	if _, err := etcddb.Verify(to, keys.Unwrap); err != nil {
-		return 0, err
+	if sum, err = etcddb.Verify(to, keys.Unwrap); err != nil {
+		return 0, "", err
 	}
 	if err := os.Remove(from); err != nil {
-		return 0, fmt.Errorf("remove the snapshot that was moved: %w", err)
+		return 0, "", fmt.Errorf("remove the snapshot that was moved: %w", err)
 	}
-	return content.Size, nil
+	warnAboutRecoveryKey(c, to, content, keys)
+	return content.Size, sum, nil
 }
 
 // warnAboutRecoveryKey says what a new host will lack to restore an encrypted snapshot.
-func warnAboutRecoveryKey(c *cobra.Command, path string, keys snapshot.Keys) {
+func warnAboutRecoveryKey(c *cobra.Command, path string, content snapshot.Content, keys snapshot.Keys) {
 	const advice = "run `controld recovery-key`, and save another snapshot"
-	switch document, err := keys.SealedDocument(path); {
+	switch document, err := keys.SealedDocument(path, content); {
 	case err != nil:
 		c.PrintErrf("warning: cannot tell which recovery key decrypts the snapshot: %v\n", err)
 	case len(document.Recovery) == 0:

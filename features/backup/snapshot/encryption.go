@@ -92,6 +92,8 @@ type Content struct {
 	io.Reader
 	io.Closer
 	Size int64
+
+	sealed []byte // the sealed document, if it was read to find the recipients
 }
 
 // Encrypted returns a snapshot of this peer in the form in which it may leave the state directory.
@@ -100,47 +102,48 @@ func Encrypted(path, stateDir string) (Content, error) {
 	if err != nil {
 		return Content{}, fmt.Errorf("read the snapshot: %w", err)
 	}
-	r, size, err := encryptFile(file, stateDir)
+	content, err := encryptFile(file, stateDir)
 	if err != nil {
 		file.Close()
 		return Content{}, err
 	}
-	return Content{r, file, size}, nil
+	return content, nil
 }
 
-func encryptFile(file *os.File, stateDir string) (io.Reader, int64, error) {
+func encryptFile(file *os.File, stateDir string) (Content, error) {
 	info, err := file.Stat()
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the snapshot: %w", err)
+		return Content{}, fmt.Errorf("read the snapshot: %w", err)
 	}
 	if seal.IsEncrypted(file) {
-		return file, info.Size(), nil
+		return Content{Reader: file, Closer: file, Size: info.Size()}, nil
 	}
 	if !isOwnFile(file, filepath.Dir(file.Name()), stateDir) { // Encrypting it would vouch for it.
-		return nil, 0, fmt.Errorf("%s is not authenticated, so it is not copied: the next snapshot will be", file.Name())
+		return Content{}, fmt.Errorf("%s is not authenticated, so it is not copied: the next snapshot will be", file.Name())
 	}
 	sealed, err := sealedDocumentIn(file.Name(), etcddb.Options{})
 	if err != nil {
-		return nil, 0, err
+		return Content{}, err
 	}
 	to, err := recipientsOf(stateDir, sealed)
 	if err != nil {
-		return nil, 0, err
+		return Content{}, err
 	}
 	encrypted, err := age.EncryptReader(file, to...)
 	if err != nil {
-		return nil, 0, fmt.Errorf("encrypt the snapshot: %w", err)
+		return Content{}, fmt.Errorf("encrypt the snapshot: %w", err)
 	}
 	var start bytes.Buffer
 	header, err := age.ExtractHeader(io.TeeReader(encrypted, &start))
 	if err != nil {
-		return nil, 0, fmt.Errorf("encrypt the snapshot: %w", err)
+		return Content{}, fmt.Errorf("encrypt the snapshot: %w", err)
 	}
 	chunks := (info.Size() + ageChunkBytes - 1) / ageChunkBytes
-	return io.MultiReader(&start, encrypted), int64(len(header)) + ageNonceBytes + info.Size() + chunks*ageTagBytes, nil
+	size := int64(len(header)) + ageNonceBytes + info.Size() + chunks*ageTagBytes
+	return Content{Reader: io.MultiReader(&start, encrypted), Closer: file, Size: size, sealed: sealed}, nil
 }
 
-// sealedDocumentIn verifies a snapshot, and returns its sealed document or nil.
+// sealedDocumentIn reads a whole snapshot, and returns its sealed document or nil.
 func sealedDocumentIn(path string, o etcddb.Options) (sealed []byte, err error) {
 	_, err = etcddb.Scan(path, o, func(kv *mvccpb.KeyValue) error {
 		if string(kv.Key) == seal.Key {
@@ -220,7 +223,7 @@ func (k Keys) unwrapAs(name string, file *os.File, size int64) (io.ReaderAt, int
 			return nil, 0, err
 		}
 	}
-	plain := decryptedFile{decrypted}
+	plain := newDecryptedFile(decrypted)
 	return plain, size, checkName(name, plain, size)
 }
 
@@ -249,32 +252,22 @@ func checkName(name string, r io.ReaderAt, size int64) error {
 	return nil
 }
 
-// decryptedFile reports a chunk that fails its authentication as damage.
-type decryptedFile struct{ io.ReaderAt }
-
-func (f decryptedFile) ReadAt(p []byte, offset int64) (int, error) {
-	n, err := f.ReaderAt.ReadAt(p, offset)
-	if n == len(p) { // Unlike a file, age also reports the end with the last bytes.
-		return n, nil
-	}
-	if _, isIOError := errors.AsType[*os.PathError](err); errors.Is(err, io.EOF) || isIOError {
-		return n, err
-	}
-	return n, fmt.Errorf("the file was changed after byte %d: %w", offset+int64(n), store.ErrDamagedSnapshot)
-}
-
 // Decrypted returns a snapshot in etcd's format.
 func (k Keys) Decrypted(path string) (Content, error) {
 	file, err := etcddb.Open(path, k.Unwrap)
 	if err != nil {
 		return Content{}, err
 	}
-	return Content{io.NewSectionReader(file, 0, file.Size), file, file.Size}, nil
+	return Content{Reader: io.NewSectionReader(file, 0, file.Size), Closer: file, Size: file.Size}, nil
 }
 
-// SealedDocument verifies a snapshot of this peer and decrypts its sealed document, which is empty if it has none.
-func (k Keys) SealedDocument(path string) (seal.Contents, error) {
-	sealed, err := sealedDocumentIn(path, etcddb.Options{Unwrap: k.Unwrap})
+// SealedDocument decrypts the sealed document of a snapshot of this peer, which is empty if it has none. path is a verified
+// copy of content. It is read only if content was already encrypted, or has no document.
+func (k Keys) SealedDocument(path string, content Content) (document seal.Contents, err error) {
+	sealed := content.sealed
+	if sealed == nil {
+		sealed, err = sealedDocumentIn(path, etcddb.Options{SkipHashCheck: true, Unwrap: k.Unwrap})
+	}
 	if err != nil || sealed == nil {
 		return seal.Contents{}, err
 	}
