@@ -120,12 +120,12 @@ func (b *layoutBuilder) describeValue(f *fieldLayout, goType reflect.Type, ref s
 			return
 		}
 		if f.item != nil {
-			f.keys = slices.DeleteFunc(slices.Clone(item.fields), func(key fieldLayout) bool { return !slices.Contains(atom.List.Keys, key.name) })
+			f.keys = slices.DeleteFunc(slices.Clone(item.fields), func(key fieldLayout) bool { return !slices.Contains(atom.Keys, key.name) })
 		}
 		// The field manager refuses an item that has none of its keys.
 		hasRequiredKey := slices.ContainsFunc(f.keys, func(key fieldLayout) bool { return !key.optional })
 		hasCompositeKey := slices.ContainsFunc(f.keys, func(key fieldLayout) bool { return key.composite })
-		b.unsupported = b.unsupported || !hasRequiredKey || hasCompositeKey || len(f.keys) != len(atom.List.Keys)
+		b.unsupported = b.unsupported || !hasRequiredKey || hasCompositeKey || len(f.keys) != len(atom.Keys)
 	}
 }
 
