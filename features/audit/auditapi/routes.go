@@ -12,6 +12,10 @@ import (
 // AuditorRole is the ClusterRole that reads everything except Secrets, and searches the audit logs.
 const AuditorRole = "tripod:auditor"
 
+// CustomResourcesRole is the part of AuditorRole that the leader derives from the CRDs. It names each custom resource,
+// because RBAC cannot allow everything but one resource.
+const CustomResourcesRole = AuditorRole + ":custom-resources"
+
 // The bounds of Query.Limit.
 const (
 	DefaultLimit = 100

@@ -26,8 +26,7 @@ import (
 )
 
 const (
-	// customResourcesRole names each custom resource, because RBAC cannot allow everything but one resource.
-	customResourcesRole = auditapi.AuditorRole + ":custom-resources"
+	customResourcesRole = auditapi.CustomResourcesRole
 	// hideLabel keeps the objects of a CRD from the auditor, with any value.
 	hideLabel = "tripod.dev/hide-from-auditor"
 	// repairInterval is how long a deleted or edited role stays so.

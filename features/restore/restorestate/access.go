@@ -17,6 +17,7 @@ import (
 	podsecurity "k8s.io/pod-security-admission/api"
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
+	"github.com/tripod-cluster/tripod/features/audit/auditapi"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -114,6 +115,7 @@ func (a *accessAmender) amendRBAC(ctx context.Context) error {
 	snapshot, snapshotErr := a.readRBAC(ctx, a.restored)
 	current, currentErr := a.readRBAC(ctx, a.replaced)
 	errs := []error{snapshotErr, currentErr}
+	a.restoreDerivedRole(snapshot, current)
 	for _, b := range snapshot.bindings {
 		errs = append(errs, a.amendBinding(ctx, snapshot, current, b))
 	}
@@ -121,6 +123,22 @@ func (a *accessAmender) amendRBAC(ctx context.Context) error {
 		errs = append(errs, a.amendRole(ctx, snapshot, current, snapshot.roles[name]))
 	}
 	return errors.Join(errs...)
+}
+
+// restoreDerivedRole counts the auditor's access to the snapshot's custom resources as current. It cannot be withheld,
+// because the leader derives it from the restored CRDs.
+func (a *accessAmender) restoreDerivedRole(snapshot, current rbacState) {
+	name := rbacName{name: auditapi.CustomResourcesRole}
+	old, latest := snapshot.roles[name], current.roles[name]
+	if old == nil || latest == nil {
+		return
+	}
+	if _, revoked := old.narrowedTo(latest); len(revoked) > 0 {
+		a.changes.Needed = append(a.changes.Needed, fmt.Sprintf("%s, which follows the restored CRDs: %s", name, strings.Join(revoked, "; ")))
+	}
+	for _, r := range append(current.aggregatesOf(latest), latest) {
+		r.Rules = slices.Concat(r.Rules, old.Rules)
+	}
 }
 
 // amendBinding removes the subjects that were revoked, also from b.

@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/api/auth/admincredential"
+	"github.com/tripod-cluster/tripod/features/audit/auditapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/property"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -217,6 +218,24 @@ func TestKeepRevocations_DeletedNamespaceReturnsWithItsAccess(t *testing.T) {
 		if changes, err := KeepRevocations(t.Context(), restored, current.store(t), Keyring{}, false); err != nil || restored.Revision() != before {
 			t.Errorf("%v: got %+v, %v, want no change", current, changes, err)
 		}
+	}
+}
+
+func TestKeepRevocations_AuditorFollowsTheRestoredCRDs(t *testing.T) {
+	withResources := func(resources ...string) objects {
+		labels := map[string]string{"auditor": "true"}
+		rules := []rbacv1.PolicyRule{{Verbs: []string{"get"}, APIGroups: []string{"example.com"}, Resources: resources}}
+		return objects{
+			"/registry/clusterroles/" + auditapi.CustomResourcesRole: &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: auditapi.CustomResourcesRole, Labels: labels}, Rules: rules},
+			"/registry/clusterroles/" + auditapi.AuditorRole: &rbacv1.ClusterRole{
+				ObjectMeta: metav1.ObjectMeta{Name: auditapi.AuditorRole}, Rules: rules,
+				AggregationRule: &rbacv1.AggregationRule{ClusterRoleSelectors: []metav1.LabelSelector{{MatchLabels: labels}}},
+			},
+		}
+	}
+	changes, err := KeepRevocations(t.Context(), withResources("gadgets", "widgets").store(t), withResources("widgets").store(t), Keyring{}, false)
+	if err != nil || len(changes.Withheld) > 0 || len(changes.Needed) != 1 || !strings.Contains(changes.Needed[0], "gadgets") {
+		t.Errorf("got %+v, %v, want only the return of gadgets reported", changes, err)
 	}
 }
 
