@@ -193,6 +193,9 @@ func (k Keys) Unwrap(file *os.File, size int64) (io.ReaderAt, int64, error) {
 
 // unwrapAs reads a file that had the given name at its destination.
 func (k Keys) unwrapAs(name string, file *os.File, size int64) (io.ReaderAt, int64, error) {
+	if size == 0 {
+		return nil, 0, fmt.Errorf("%s is empty: %w", name, store.ErrDamagedSnapshot)
+	}
 	if !seal.IsEncrypted(file) {
 		if isOwnFile(file, k.Dir, k.StateDir) {
 			return file, size, nil

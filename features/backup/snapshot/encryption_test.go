@@ -206,6 +206,7 @@ func TestKeys_PlainSnapshotNeedsConsentOutsideTheStateDirectory(t *testing.T) {
 	noError(t, err)
 	copied := write(t, "old.db", plain)
 	wantError(t, "elsewhere", readWith(p.keys, copied), ErrUnauthenticated)
+	wantError(t, "empty", readWith(p.keys, write(t, "empty.db", nil)), store.ErrDamagedSnapshot)
 	link := filepath.Join(p.keys.Dir, "link.db")
 	noError(t, os.Symlink(copied, link))
 	wantError(t, "behind a link", readWith(p.keys, link), ErrUnauthenticated)
