@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
@@ -130,6 +131,9 @@ func printStatus(out io.Writer, s daemon.Status) {
 	}
 	if len(s.Changed) > 0 && s.Configuration == "" { // else a restart is the last thing to do
 		row("configuration", "changed in the file but not yet in effect: %s: run `systemctl restart noded`; pods keep running", strings.Join(s.Changed, ", "))
+		if slices.Contains(s.Changed, "ociRuntime") {
+			row("note", "ociRuntime takes effect only after `noded join`: run `controld token` on a peer for the command")
+		}
 	}
 	if s.Joined {
 		row("certificates", "client until %s, serving until %s", daemon.FormatTime(s.ClientCert), daemon.FormatTime(s.ServingCert))

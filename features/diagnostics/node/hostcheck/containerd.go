@@ -1,12 +1,10 @@
 package hostcheck
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"time"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -99,23 +97,6 @@ func (c Containerd) checkSandboxImage(settings containerdinfo.Settings, present 
 	}
 	return result("containerd's sandbox image "+image+" is not on this host, and no pod can start without it",
 		containerdinfo.SandboxImageFix(bootstrap.DefaultSandboxImage)+", or copy an archive of the image into "+c.Config.ImagesDir)
-}
-
-// OCIRuntime warns if only one of containerd and noded.yaml selects crun, or if crun has been removed. Any other default
-// of containerd, such as a GPU vendor's wrapper, counts as runc.
-func OCIRuntime(settings containerdinfo.Settings, configured string) health.Result {
-	usesCrun := filepath.Base(settings.OCIRuntime) == bootstrap.Crun
-	if usesCrun != (configured == bootstrap.Crun) {
-		return health.CheckOCIRuntime.Warn(fmt.Sprintf("ociRuntime is %s, but containerd starts new pods with %s", configured, cmp.Or(settings.OCIRuntime, "another runtime")),
-			"correct ociRuntime in noded.yaml, or run `noded join` again, which updates containerd's configuration or prints what to set")
-	}
-	if !usesCrun {
-		return health.CheckOCIRuntime.Pass("containerd does not use crun by default")
-	}
-	if _, err := exec.LookPath(settings.OCIRuntime); err != nil {
-		return health.CheckOCIRuntime.Warn("containerd starts pods with crun, which is not installed", "run `apt-get install crun`")
-	}
-	return health.CheckOCIRuntime.Pass("containerd starts new pods with crun")
 }
 
 // Mirrors warns if containerd does not read the registry mirrors that noded configures.

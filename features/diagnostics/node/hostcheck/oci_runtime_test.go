@@ -31,3 +31,22 @@ func TestOCIRuntime_WarnsIfTheSettingHasNoEffect(t *testing.T) {
 		}
 	}
 }
+
+func TestOCIRuntime_WarnsIfCrunIsNeededButMissing(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	for _, c := range []struct{ configured, startedWith, wantWarning string }{
+		{"runc", "", ""},
+		{"runc", "crun", "cannot be stopped"},
+		{"crun", "", "ociRuntime is crun, which is not installed"},
+	} {
+		record := filepath.Join(dir, "runtime")
+		if err := os.WriteFile(record, []byte(c.startedWith), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		got := checkOCIRuntime(containerdinfo.Settings{OCIRuntime: "runc"}, c.configured, record)
+		if (got.Status == health.StatusOK) != (c.wantWarning == "") || !strings.Contains(got.Message, c.wantWarning) {
+			t.Errorf("%+v: got %s (%v)", c, got.Status, got)
+		}
+	}
+}
