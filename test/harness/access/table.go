@@ -90,9 +90,10 @@ var apiRoutes = map[string][]Route{
 	"supply": rows(pullers(200), "/v2/", "/v2/_catalog"),
 	"apiserver": slices.Concat(
 		rows(Statuses{200, 200, 200, 200, 200, 401, 200, 200}, "/healthz", "/livez", "/readyz"),
-		rows(authenticated(200), "/apis", "/apis/", "/openapi/v3"),
+		rows(authenticated(200), "/api", "/apis", "/apis/", "/openapi/v2", "/openapi/v3"),
 		[]Route{
 			{"/api/v1/", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/api/v1/namespaces/shop/secrets"},
+			{"/api/v1/namespaces/", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/api/v1/namespaces/shop/secrets"},
 			{"/api/v1/nodes", nodeAndAdmin(200), ""},
 			{"/api/v1/pods", admin(200), ""},
 			{"/apis/metrics.k8s.io/", authenticated(200), "/apis/metrics.k8s.io/v1beta1"},
