@@ -76,7 +76,9 @@ func dnsCase() benchCase {
 			for _, svc := range services[row.headless] {
 				lookups = append(lookups, row.lookup(svc))
 			}
-			server.Await(t, "the DNS records", func(context.Context) error { return resolve(row.network, address, lookups, 0, len(lookups)) })
+			for part := range slices.Chunk(lookups, queriesPerOperation) { // CoreDNS closes a TCP connection after 128 queries.
+				server.Await(t, "the DNS records", func(context.Context) error { return resolve(row.network, address, part, 0, len(part)) })
+			}
 			steps = append(steps, step{server: server, run: func(_ int, n int64) error {
 				return resolve(row.network, address, lookups, int(n)*queriesPerOperation, queriesPerOperation)
 			}})
