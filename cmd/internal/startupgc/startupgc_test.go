@@ -7,6 +7,8 @@ import (
 	"runtime/metrics"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func gcPercent() uint64 {
@@ -24,17 +26,13 @@ func TestMain(m *testing.M) {
 
 func TestPercent_IsRaisedUntilTheFirstCollection(t *testing.T) {
 	if os.Getenv("GOGC") != "" {
-		t.Skip("GOGC turns the package off")
+		t.Skip("GOGC disables this package; `make test` runs this test without GOGC")
 	}
 	if initialPercent != startupPercent {
 		t.Errorf("got %d percent at the start, want %d", initialPercent, startupPercent)
 	}
 	runtime.GC()
-	for deadline := time.Now().Add(time.Minute); gcPercent() != 100; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("got %d percent after a collection, want 100", gcPercent())
-		}
-	}
+	poll.Until(t, time.Minute, "the GC percent is 100 after a collection", func() bool { return gcPercent() == 100 })
 
 	defer debug.SetGCPercent(debug.SetGCPercent(250))
 	End()

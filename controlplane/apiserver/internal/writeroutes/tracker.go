@@ -24,7 +24,7 @@ const (
 var placeholder = metav1.NewFieldsV1(`{"f:-":{}}`)
 
 // stableSets has the stableSetKey of field sets that the field manager has decoded and encoded to the same bytes. Such a set is
-// valid, canonical and agrees with the schema. The cache takes up to 1 MiB.
+// valid, canonical and consistent with the schema. The cache takes up to 1 MiB.
 var stableSets = lru.New(4096)
 
 type stableSetKey struct {
