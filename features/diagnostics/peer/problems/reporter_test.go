@@ -24,7 +24,7 @@ func TestProblems_HostLostItsAddress(t *testing.T) {
 	own := []net.Addr{&net.IPNet{IP: net.ParseIP("192.0.2.7"), Mask: net.CIDRMask(24, 32)}}
 	for address, want := range map[string]int{"192.0.2.7": 0, "192.0.2.1": 1} {
 		if got := addressProblems(peer.Identity{Name: "a", Address: address}, own); len(got) != want {
-			t.Errorf("peer at %s: got %q, want %d problems", address, got, want)
+			t.Errorf("peer at %s: got %+v, want %d problems", address, got, want)
 		}
 	}
 }
@@ -39,7 +39,7 @@ func TestProblems_OfAnotherPeer(t *testing.T) {
 	for url, want := range map[string]string{leader.URL: "virtual-address is not healthy", down.URL: "does not serve"} {
 		got := fetchPeerProblems(t.Context(), leader.Client(), "a", url)
 		if len(got) != 1 || !strings.Contains(got[0].Message, want) {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
 }
