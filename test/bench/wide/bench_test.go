@@ -59,10 +59,10 @@ func TestBench(t *testing.T) {
 		return
 	}
 	publish(t, "wide-servers-wall", "DNS and the registry: wall time of an operation", serverBaselines, servers.wall)
-	publish(t, "wide-servers", "DNS and the registry", serverBaselines, servers.main)
+	publish(t, "wide-servers", "DNS and the registry", serverBaselines, servers.main())
 	publish(t, "wide-wall", "Wide benchmark: wall time of an operation", "upstream's control plane", api.wall)
-	publish(t, "wide-commands", "Wall time of controld commands", "the baseline command", commands.main)
-	publish(t, "wide", "Wide benchmark", "upstream's control plane", api.main)
+	publish(t, "wide-commands", "Wall time of controld commands", "the baseline command", commands.main())
+	publish(t, "wide", "Wide benchmark", "upstream's control plane", api.main())
 }
 
 func apiCases() []benchCase {

@@ -104,9 +104,13 @@ func (c benchCase) turn(t *testing.T, s *side, steps []step, duration time.Durat
 
 // results collects the rows of a table.
 type results struct {
-	main []figure.Figure // CPU time, except for memory and for the cases that compare wall time
-	wall []figure.Figure
+	repeated []cpuRow        // the CPU time of the operations that run in several rounds
+	other    []figure.Figure // all other rows of the main table
+	wall     []figure.Figure
 }
+
+// main returns the rows with CPU time, memory, and the wall time of the cases that compare it.
+func (r *results) main() []figure.Figure { return append(cpuFigures(r.repeated), r.other...) }
 
 // measure runs a case against the sides in turn, and adds its rows.
 func (r *results) measure(t *testing.T, sides []*side, c benchCase) {
@@ -138,25 +142,27 @@ func (r *results) measure(t *testing.T, sides []*side, c benchCase) {
 	}
 	waitForProfile()
 	for i, row := range c.rows {
-		var cpu, wall []float64
+		cpu := cpuRow{name: c.subject + ": " + row}
+		var wall []float64
 		for _, s := range sides {
 			if len(turns[s]) == 0 {
 				t.Fatalf("%s finished no operation in %d rounds", s.Name, rounds)
 			}
-			// A median of the turns would omit most garbage collections, so the CPU time is a sum.
-			var sum load.Result
+			var ofStep []load.Result
 			for _, turn := range turns[s] {
-				sum.Ops, sum.CPU = sum.Ops+turn[i].Ops, sum.CPU+turn[i].CPU
+				ofStep = append(ofStep, turn[i])
 			}
-			cpu = append(cpu, sum.CPUPerOp()/1000)
-			wall = append(wall, load.Median(turns[s], func(turn []load.Result) float64 { return figure.Milliseconds(turn[i].P50) }))
+			cpu.turns = append(cpu.turns, ofStep)
+			wall = append(wall, load.Median(ofStep, func(turn load.Result) float64 { return figure.Milliseconds(turn.P50) }))
 		}
-		name := c.subject + ": " + row
-		r.wall = append(r.wall, newFigure(name, "ms", wall))
-		if c.byWallTime {
-			r.main = append(r.main, newFigure(name, "ms", wall))
-		} else {
-			r.main = append(r.main, newFigure(name, "ms", cpu))
+		r.wall = append(r.wall, newFigure(cpu.name, "ms", wall))
+		switch {
+		case c.byWallTime:
+			r.other = append(r.other, newFigure(cpu.name, "ms", wall))
+		case repeated:
+			r.repeated = append(r.repeated, cpu)
+		default:
+			r.other = append(r.other, cpuFigures([]cpuRow{cpu})...)
 		}
 	}
 }
@@ -171,7 +177,7 @@ func (r *results) measureOnce(t *testing.T, sides []*side, name string, profileF
 		s.drain(t)
 		cpu[i] = figure.Milliseconds(s.CPU(t) - before)
 	}
-	r.main = append(r.main, newFigure(name, "ms", cpu))
+	r.other = append(r.other, newFigure(name, "ms", cpu))
 }
 
 func startProfile(t *testing.T, s *side, name string, duration time.Duration) (wait func()) {
@@ -185,7 +191,7 @@ func (r *results) measureMemory(t *testing.T, sides []*side, name string) {
 		s.settle(t)
 		resident = append(resident, s.Memory(t))
 	}
-	r.main = append(r.main, newFigure(name, "MiB", resident))
+	r.other = append(r.other, newFigure(name, "MiB", resident))
 }
 
 // newFigure takes a value for each side, of which less is better.
