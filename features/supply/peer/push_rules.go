@@ -45,12 +45,16 @@ func (s *Server) checkPush(ctx context.Context, c *supply.Catalog, pushed supply
 // because its ServiceAccounts have wide rights. Templates count only where Pod Security admits their pods, so that a user
 // who cannot run a privileged pod cannot block a tag either.
 func findPrivilegedUser(ctx context.Context, kube kubernetes.Interface, pods []*podtable.Row, image string) (user string, err error) {
+	isImage := map[string]bool{} // Parsing a name is slow, and most pods share theirs.
 	hasImage := func(spec *v1.PodSpec) bool {
-		needs := supply.Needs{}
-		for _, name := range podSpecImages(spec) {
-			needs.Image(name, "it")
-		}
-		return needs[image] != ""
+		return slices.ContainsFunc(podSpecImages(spec), func(name string) bool {
+			if _, known := isImage[name]; !known {
+				needs := supply.Needs{}
+				needs.Image(name, "it")
+				isImage[name] = needs[image] != ""
+			}
+			return isImage[name]
+		})
 	}
 	inspect := func(kind string, o metav1.Object, template *v1.PodTemplateSpec) {
 		if user == "" && hasImage(&template.Spec) &&
