@@ -160,7 +160,7 @@ func (l *lister) look(ctx context.Context) time.Duration {
 		if !failed && ctx.Err() == nil {
 			l.log.Error("cannot list containers in the container runtime", "endpoint", l.endpoint, "err", err)
 		}
-		return min(l.syncInterval, time.Second) // the node is NotReady until a listing succeeds
+		return l.syncInterval // the node is NotReady until a listing succeeds
 	}
 	if failed {
 		l.log.Info("container runtime is reachable again", "endpoint", l.endpoint)
