@@ -40,6 +40,7 @@ func TestBench(t *testing.T) {
 	var api, commands, servers results
 	// This part has control planes of its own, because its memory figures must not depend on the other cases.
 	t.Run("100 CRDs", func(t *testing.T) { measureCRDs(t, startSides(t), &api) })
+	api.finishProcesses()
 
 	sides := startSides(t)
 	for _, s := range sides {
@@ -52,17 +53,19 @@ func TestBench(t *testing.T) {
 	for _, c := range apiCases() {
 		t.Run(c.name(), func(t *testing.T) { api.measure(t, sides, c) })
 	}
+	api.finishProcesses()
 	for _, c := range append(registryCases(), dnsCase()) {
 		t.Run(c.name(), func(t *testing.T) { servers.measure(t, sides, c) })
+		servers.finishProcesses()
 	}
 	if smoke {
 		return
 	}
 	publish(t, "wide-servers-wall", "DNS and the registry: wall time of an operation", serverBaselines, servers.wall)
-	publish(t, "wide-servers", "DNS and the registry", serverBaselines, servers.main())
+	publish(t, "wide-servers", "DNS and the registry", serverBaselines, servers.main)
 	publish(t, "wide-wall", "Wide benchmark: wall time of an operation", "upstream's control plane", api.wall)
-	publish(t, "wide-commands", "Wall time of controld commands", "the baseline command", commands.main())
-	publish(t, "wide", "Wide benchmark", "upstream's control plane", api.main())
+	publish(t, "wide-commands", "Wall time of controld commands", "the baseline command", commands.main)
+	publish(t, "wide", "Wide benchmark", "upstream's control plane", api.main)
 }
 
 func apiCases() []benchCase {

@@ -104,13 +104,16 @@ func (c benchCase) turn(t *testing.T, s *side, steps []step, duration time.Durat
 
 // results collects the rows of a table.
 type results struct {
-	repeated []cpuRow        // the CPU time of the operations that run in several rounds
-	other    []figure.Figure // all other rows of the main table
+	main     []figure.Figure // CPU time, except for memory and for the cases that compare wall time
 	wall     []figure.Figure
+	repeated []cpuRow // the rows with several rounds, until finishProcesses moves them to main
 }
 
-// main returns the rows with CPU time, memory, and the wall time of the cases that compare it.
-func (r *results) main() []figure.Figure { return append(cpuFigures(r.repeated), r.other...) }
+// finishProcesses must follow the last case of a set of server processes, so that their collections are spread over only
+// their own rows.
+func (r *results) finishProcesses() {
+	r.main, r.repeated = append(r.main, cpuFigures(r.repeated)...), nil
+}
 
 // measure runs a case against the sides in turn, and adds its rows.
 func (r *results) measure(t *testing.T, sides []*side, c benchCase) {
@@ -158,11 +161,11 @@ func (r *results) measure(t *testing.T, sides []*side, c benchCase) {
 		r.wall = append(r.wall, newFigure(cpu.name, "ms", wall))
 		switch {
 		case c.byWallTime:
-			r.other = append(r.other, newFigure(cpu.name, "ms", wall))
+			r.main = append(r.main, newFigure(cpu.name, "ms", wall))
 		case repeated:
 			r.repeated = append(r.repeated, cpu)
 		default:
-			r.other = append(r.other, cpuFigures([]cpuRow{cpu})...)
+			r.main = append(r.main, cpuFigures([]cpuRow{cpu})...)
 		}
 	}
 }
@@ -177,7 +180,7 @@ func (r *results) measureOnce(t *testing.T, sides []*side, name string, profileF
 		s.drain(t)
 		cpu[i] = figure.Milliseconds(s.CPU(t) - before)
 	}
-	r.other = append(r.other, newFigure(name, "ms", cpu))
+	r.main = append(r.main, newFigure(name, "ms", cpu))
 }
 
 func startProfile(t *testing.T, s *side, name string, duration time.Duration) (wait func()) {
@@ -191,7 +194,7 @@ func (r *results) measureMemory(t *testing.T, sides []*side, name string) {
 		s.settle(t)
 		resident = append(resident, s.Memory(t))
 	}
-	r.other = append(r.other, newFigure(name, "MiB", resident))
+	r.main = append(r.main, newFigure(name, "MiB", resident))
 }
 
 // newFigure takes a value for each side, of which less is better.
