@@ -223,11 +223,15 @@ func (s state) count(p *plan, outcome *batchv1.JobCondition) tally {
 	// Indexes first: whether an index is done with decides about its last pod.
 	var gaveUp []int
 	for _, pod := range failures {
+		if !s.tracked(pod) { // It has been counted, or a suspension or a lower parallelism removed it.
+			continue
+		}
 		v, i := judge(s.job, pod), indexOf(pod)
-		if s.tracked(pod) && v.action == batchv1.PodFailurePolicyActionFailJob && t.failJob == "" {
+		if v.action == batchv1.PodFailurePolicyActionFailJob && t.failJob == "" {
 			t.failJob = v.message
 		}
-		if !perIndex || i < 0 || i >= n || t.completed.has(i) {
+		// The pods that are stopped at the end of a Job do not fail their indexes.
+		if !perIndex || outcome != nil || i < 0 || i >= n || t.completed.has(i) {
 			continue
 		}
 		a := attempt{pod: pod, failures: failureCount(pod), ignored: ignoredCount(pod)}

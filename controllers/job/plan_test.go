@@ -287,6 +287,9 @@ func TestDecide(t *testing.T) {
 		{"per index: too often", options(size(2, 3), perIndex(1)), "a:#0,failed,before=1 b:#1", "+#2 !a 0/0 f:a gaveup=0"},
 		{"per index: all done, one gave up", options(size(2, 2), perIndex(0)), "a:#0,failed b:#1,succeeded", "!b !a 1/0 f:a done=1 gaveup=0 FailureTarget(FailedIndexes)"},
 		{"per index: too many gave up", options(size(3, 9), perIndex(0), maxFailed(1)), "a:#0,failed b:#1,failed c:#2", "-c !a !b 0/0 f:a f:b gaveup=0,1 FailureTarget(MaxFailedIndexesExceeded)"},
+		{"per index: a suspension fails no index", options(size(2, 2), perIndex(0), suspend, wasSuspended), "a:#0,going,free b:#1,failed,going,free", "0/0 Suspended(JobSuspended)"},
+		{"per index: a removed pod is no attempt", options(size(1, 2), perIndex(2)), "a:#0,going,free", "+#0 0/0"},
+		{"per index: the Job's failure fails no index", options(size(2, 2), perIndex(0), condition(batchv1.JobFailureTarget)), "a:#0,going", "!a 0/0 f:a FailureTarget(Why)"},
 		{"per index: gave up earlier", options(size(2, 3), perIndex(0), failedIndexes("0"), counted(0, 1)), "b:#1", "+#2 0/1 gaveup=0"},
 
 		{"policy: fails the job", options(size(2, 2), failurePolicy(failJob, 42)), "a:exit=42 b", "-b !a 0/0 f:a FailureTarget(PodFailurePolicy)"},
