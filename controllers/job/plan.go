@@ -209,7 +209,7 @@ func (s state) count(p *plan, outcome *batchv1.JobCondition) tally {
 			default:
 				p.strip = append(p.strip, pod)
 			}
-		case failed(s.job, pod):
+		case failed(s.job, pod), outcome != nil && pod.DeletionTimestamp != nil:
 			failures = append(failures, pod)
 		case s.tracked(pod):
 			t.tracked++
@@ -321,7 +321,7 @@ func (s state) judge(p *plan, t tally) *batchv1.JobCondition {
 	if t.failJob != "" {
 		return failure(batchv1.JobReasonPodFailurePolicy, t.failJob)
 	}
-	if spec.BackoffLimit != nil && (t.failed > int(*spec.BackoffLimit) || s.restarts(t) > max(0, int(*spec.BackoffLimit)-1)) {
+	if spec.BackoffLimit != nil && (t.failed > int(*spec.BackoffLimit) || s.restarts() > max(0, int(*spec.BackoffLimit)-1)) {
 		return failure(batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
 	}
 	if spec.ActiveDeadlineSeconds != nil && !s.suspended() && p.status.StartTime != nil && !s.resuming() {
@@ -342,7 +342,7 @@ func (s state) judge(p *plan, t tally) *batchv1.JobCondition {
 	if i := succeeds(s.job, t.completed); i >= 0 {
 		return success(batchv1.JobReasonSuccessPolicy, fmt.Sprintf("Matched rules at index %d", i))
 	}
-	if spec.Completions == nil && t.succeeded > 0 && len(t.active) == 0 && t.terminating == 0 ||
+	if spec.Completions == nil && t.succeeded > 0 && len(t.active) == 0 ||
 		spec.Completions != nil && t.succeeded >= s.completions() {
 		return success(batchv1.JobReasonCompletionsReached, "Reached expected number of succeeded pods")
 	}
@@ -350,12 +350,15 @@ func (s state) judge(p *plan, t tally) *batchv1.JobCondition {
 }
 
 // restarts sums up the restarts of containers when those are the Job's retries.
-func (s state) restarts(t tally) int {
+func (s state) restarts() int {
 	if s.job.Spec.Template.Spec.RestartPolicy != corev1.RestartPolicyOnFailure {
 		return 0
 	}
 	n := 0
-	for _, pod := range t.active {
+	for _, pod := range s.pods {
+		if podstate.Terminal(pod) {
+			continue
+		}
 		for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 			n += int(c.RestartCount)
 		}
@@ -375,6 +378,9 @@ func (s state) manage(p *plan, t tally) {
 	st := &p.status
 	if s.suspended() {
 		p.remove = t.active
+		if s.job.Spec.Completions == nil && t.succeeded > 0 {
+			return // The Job is complete as soon as these pods are gone.
+		}
 		if !holds(st, batchv1.JobSuspended) {
 			st.StartTime = nil // the API lets queueing controllers change the pod template only without it
 		}

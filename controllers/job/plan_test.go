@@ -302,6 +302,12 @@ func TestDecide(t *testing.T) {
 		{"success policy", options(size(3, 3), byIndex, success(1)), "a:#0,succeeded b:#1 c:#2", "-b -c !a 1/0 done=0 SuccessCriteriaMet(SuccessPolicy)"},
 		{"success policy: the rest does not count", options(size(3, 3), byIndex, success(1), completed("0"), condition(batchv1.JobSuccessCriteriaMet)), "b:#1,going c:#2,failed,going", "!b !c 1/0 done=0 SuccessCriteriaMet(Why)"},
 
+		{"failing: stopped pods count at once", options(size(2, 2), replaceFailed, condition(batchv1.JobFailureTarget)), "a:going", "!a 0/0 f:a FailureTarget(Why)"},
+		{"succeeding: stopped pods are released", options(size(2, 2), replaceFailed, condition(batchv1.JobSuccessCriteriaMet)), "a:going", "!a 0/0 SuccessCriteriaMet(Why)"},
+		{"queue: a terminating pod delays only Complete", options(queue(2), counted(1, 1)), "a:going,free", "1/1 SuccessCriteriaMet(CompletionsReached)"},
+		{"queue: suspended after a success", options(queue(2), counted(1, 0), suspend), "a", "~a 1/0"},
+		{"restarts of a terminating pod", options(onFailure, limit(3)), "a:restarts=2,going,free b:restarts=1", "-b 0/0 FailureTarget(BackoffLimitExceeded)"},
+
 		{"being deleted", options(size(2, 2), deleted, replaceFailed), "a b:going", "!b 0/0 f:b"},
 	} {
 		job := newJob(c.options...)
@@ -454,5 +460,18 @@ func TestDecide_NotFinishedWhileCreationsAreInFlight(t *testing.T) {
 		if got := finished(&p.status); got == incomplete {
 			t.Errorf("incomplete cache %v: got finished %v, want %v", incomplete, got, !incomplete)
 		}
+	}
+}
+
+func TestPodFailurePolicy_AppliesToAnUnboundPodThatIsEvicted(t *testing.T) {
+	job := newJob(limit(0))
+	job.Spec.PodFailurePolicy = &batchv1.PodFailurePolicy{Rules: []batchv1.PodFailurePolicyRule{{
+		Action: batchv1.PodFailurePolicyActionIgnore, OnPodConditions: []batchv1.PodFailurePolicyOnPodConditionsPattern{{Type: corev1.DisruptionTarget}},
+	}}}
+	pods := parsePods(t, "a:pending,going")
+	pods[0].Status.Conditions = []corev1.PodCondition{{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue}}
+	s := state{job: job, pods: pods, stripped: newStrippedPods().has, now: now, since: now.Sub}
+	if got, want := show(s.decide()), "!a 0/0"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

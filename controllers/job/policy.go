@@ -15,9 +15,9 @@ type verdict struct {
 }
 
 // judge applies the Job's pod failure policy, first rule first. Pods that have
-// not reached the phase Failed count.
+// neither failed nor been deleted count.
 func judge(job *batchv1.Job, pod *corev1.Pod) verdict {
-	if job.Spec.PodFailurePolicy == nil || pod.Status.Phase != corev1.PodFailed {
+	if job.Spec.PodFailurePolicy == nil || pod.Status.Phase != corev1.PodFailed && pod.DeletionTimestamp == nil {
 		return verdict{action: batchv1.PodFailurePolicyActionCount}
 	}
 	for i, rule := range job.Spec.PodFailurePolicy.Rules {
