@@ -403,7 +403,7 @@ func (s state) manage(p *plan, t tally) {
 	}
 	active := s.useful(t, p)
 	if excess := len(active) - want; excess > 0 {
-		slices.SortStableFunc(active, func(a, b *corev1.Pod) int { return cmp.Compare(worth(a), worth(b)) })
+		slices.SortStableFunc(active, byWorkDone)
 		p.remove = append(p.remove, active[:excess]...)
 		return
 	}
@@ -463,6 +463,25 @@ func worth(p *corev1.Pod) int {
 		return 2
 	}
 	return 3
+}
+
+// byWorkDone puts the pods first whose removal loses the least work.
+func byWorkDone(a, b *corev1.Pod) int {
+	return cmp.Or(
+		cmp.Compare(worth(a), worth(b)),
+		readySince(b).Compare(readySince(a)),
+		cmp.Compare(podstate.Restarts(b), podstate.Restarts(a)),
+		b.CreationTimestamp.Compare(a.CreationTimestamp.Time),
+		cmp.Compare(indexOf(a), indexOf(b)),
+	)
+}
+
+// readySince returns the zero time for a pod that is not ready.
+func readySince(pod *corev1.Pod) time.Time {
+	if !podstate.Ready(pod) {
+		return time.Time{}
+	}
+	return podstate.Condition(pod, corev1.PodReady).LastTransitionTime.Time
 }
 
 // createIndexes picks the lowest indexes that lack a pod.

@@ -475,3 +475,22 @@ func TestPodFailurePolicy_AppliesToAnUnboundPodThatIsEvicted(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestLowerParallelism_RemovesThePodThatRanShortest(t *testing.T) {
+	pods := parsePods(t, "a b c")
+	for i, ago := range []time.Duration{time.Hour, time.Minute, 2 * time.Hour} {
+		pods[i].Status.Conditions[0].LastTransitionTime = metav1.NewTime(now.Add(-ago))
+	}
+	s := state{job: newJob(size(2, 5)), pods: pods, stripped: newStrippedPods().has, now: now, since: now.Sub}
+	if got, want := show(s.decide()), "~b 0/0"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestFinishTime_OfADeletedPodIsWhenItBecameUnready(t *testing.T) {
+	pod, want := parsePods(t, "a:going")[0], now.Add(-2*time.Hour)
+	pod.Status.Conditions[0].Status, pod.Status.Conditions[0].LastTransitionTime = corev1.ConditionFalse, metav1.NewTime(want)
+	if got := finishTime(pod); !got.Equal(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

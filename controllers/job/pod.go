@@ -70,15 +70,15 @@ func finishTime(pod *corev1.Pod) time.Time {
 	if !t.IsZero() {
 		return t
 	}
+	if c := podstate.Condition(pod, corev1.PodReady); c != nil && c.Status == corev1.ConditionFalse && !c.LastTransitionTime.IsZero() {
+		return c.LastTransitionTime.Time
+	}
 	if pod.DeletionTimestamp != nil {
 		t = pod.DeletionTimestamp.Time
 		if pod.DeletionGracePeriodSeconds != nil {
 			t = t.Add(-time.Duration(*pod.DeletionGracePeriodSeconds) * time.Second)
 		}
 		return t
-	}
-	if c := podstate.Condition(pod, corev1.PodReady); c != nil && !c.LastTransitionTime.IsZero() {
-		return c.LastTransitionTime.Time
 	}
 	return pod.CreationTimestamp.Time
 }
