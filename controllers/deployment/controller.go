@@ -288,8 +288,11 @@ func (c *controller) wanted(r *rollout, rs *appsv1.ReplicaSet, sizes map[string]
 		annotate(d, want, maxRevision(r.old)+1)
 		want.Spec.MinReadySeconds = d.Spec.MinReadySeconds
 	}
-	// Without replicas the notes would only be rewritten on each scaling.
-	if resized && (*want.Spec.Replicas > 0 || *rs.Spec.Replicas > 0) {
+	// The annotations describe the last resize, so a new maxSurge alone does not change them. A paused rollout is spread
+	// over its ReplicaSets anew in each reconcile.
+	desired, _ := intAnnotation(rs, desiredAnnotation)
+	outdated := size > 0 && (desired != *d.Spec.Replicas || d.Spec.Paused && len(r.active()) > 1)
+	if resized && (size != *rs.Spec.Replicas || outdated) {
 		setSizeAnnotations(want, *d.Spec.Replicas, *d.Spec.Replicas+surge(d))
 	}
 	return want

@@ -285,16 +285,23 @@ func (r rollout) proportional() map[string]int32 {
 	left := toAdd
 	for _, rs := range active {
 		share := proportion(d, rs, allowed)
-		if toAdd > 0 {
-			share = max(0, min(share, left))
-		} else {
-			share = min(0, max(share, left))
+		switch {
+		case left == 0:
+			share = 0
+		case toAdd > 0:
+			share = min(share, left)
+		default:
+			share = max(share, left)
 		}
 		out[rs.Name] = *rs.Spec.Replicas + share
 		left -= share
 	}
-	largest := active[0].Name
-	out[largest] = max(0, out[largest]+left)
+	// The largest one takes the remainder, and passes on what it cannot give up.
+	for _, rs := range active {
+		size := max(0, out[rs.Name]+left)
+		left -= size - out[rs.Name]
+		out[rs.Name] = size
+	}
 	return out
 }
 
@@ -360,7 +367,7 @@ func available(sets []*appsv1.ReplicaSet) (n int32) {
 // both come to nothing one pod may be missing, or no rollout could move.
 func limits(d *appsv1.Deployment) (maxSurge, maxUnavailable int32) {
 	ru := d.Spec.Strategy.RollingUpdate
-	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType || *d.Spec.Replicas == 0 {
+	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
 		return 0, 0
 	}
 	want := int(*d.Spec.Replicas)

@@ -57,6 +57,7 @@ func TestLimits(t *testing.T) {
 		{4, "0", "10", 0, 4},
 		{0, "25%", "25%", 0, 0},
 		{3, "1", "0", 1, 0},
+		{0, "2", "1", 2, 0},
 	} {
 		d := deploymentOf(c.replicas, intstr.Parse(c.surge), intstr.Parse(c.unavailable))
 		s, u := limits(d)
@@ -321,4 +322,28 @@ func TestRolloutIsSafeAndConverges(t *testing.T) {
 		r := s.see()
 		t.Fatalf("no end after 500 rounds: want %d, have %v, new %v", *s.d.Spec.Replicas, total(r.all()), r.new != nil)
 	})
+}
+
+func TestProportionalScaling_ShrinksOneSetWhileTheTotalGrows(t *testing.T) {
+	d := deploymentOf(5, intstr.FromInt(4), intstr.FromInt(0))
+	r := rollout{d: d, new: setOf("new", 0, 3, 0), old: []*appsv1.ReplicaSet{setOf("old", time.Hour, 5, 5)}}
+	for _, rs := range r.all() {
+		setSizeAnnotations(rs, 6, 12)
+	}
+	if got := r.sizes(); got["old"] != 7 || got["new"] != 2 {
+		t.Errorf("got sizes %v, want old 7 and new 2", got)
+	}
+}
+
+func TestSizeAnnotations_ChangeOnlyWithTheSize(t *testing.T) {
+	rs := setOf("new", 0, 4, 4)
+	setSizeAnnotations(rs, 4, 5)
+	r := rollout{d: deploymentOf(4, intstr.FromInt(3), intstr.FromInt(0)), new: rs}
+	if got := new(controller).wanted(&r, rs, r.sizes()).Annotations[maxAnnotation]; got != "5" {
+		t.Errorf("after a change of maxSurge: got max-replicas %s, want 5", got)
+	}
+	*r.d.Spec.Replicas = 5
+	if got := new(controller).wanted(&r, rs, r.sizes()).Annotations[maxAnnotation]; got != "8" {
+		t.Errorf("after scaling: got max-replicas %s, want 8", got)
+	}
 }
