@@ -223,13 +223,24 @@ func sameTemplate(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision) 
 	return func(p *corev1.Pod) bool { return hashes[p.Labels[appsv1.DefaultDaemonSetUniqueLabelKey]] }
 }
 
-// surplus returns the revisions that no pod has, beyond the history limit.
+// surplus returns the revisions that no pod has, beyond the history limit. Unlike for a StatefulSet, the old revisions
+// that pods still have count for the limit.
 func surplus(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision, current *appsv1.ControllerRevision, pods []*corev1.Pod) []*appsv1.ControllerRevision {
-	return revision.Surplus(revisions, func(r *appsv1.ControllerRevision) bool {
+	live := func(r *appsv1.ControllerRevision) bool {
 		return r.Name == current.Name || slices.ContainsFunc(pods, func(p *corev1.Pod) bool {
 			return p.Labels[appsv1.DefaultDaemonSetUniqueLabelKey] == revision.Hash(r)
 		})
-	}, ds.Spec.RevisionHistoryLimit)
+	}
+	if ds.Spec.RevisionHistoryLimit == nil {
+		return nil
+	}
+	limit := *ds.Spec.RevisionHistoryLimit
+	for _, r := range revisions {
+		if limit > 0 && r.Name != current.Name && live(r) {
+			limit--
+		}
+	}
+	return revision.Surplus(revisions, live, &limit)
 }
 
 // claim returns the pods of ds, adopting and releasing where that is due. The bound ones are partial.

@@ -156,3 +156,18 @@ func TestStatus(t *testing.T) {
 		t.Errorf("got  %+v after %s\nwant %+v", got, next, want)
 	}
 }
+
+func TestSurplus_RevisionsInUseCountForTheLimit(t *testing.T) {
+	var revisions []*appsv1.ControllerRevision
+	for _, hash := range []string{"v1", "v2", "v3", "v4"} {
+		revisions = append(revisions, &appsv1.ControllerRevision{ObjectMeta: metav1.ObjectMeta{
+			Name: "web-" + hash, Labels: map[string]string{appsv1.DefaultDaemonSetUniqueLabelKey: hash},
+		}})
+	}
+	ds, pod := newSet(), podOn("n1", "a")
+	ds.Spec.RevisionHistoryLimit = new(int32(2))
+	pod.Labels[appsv1.DefaultDaemonSetUniqueLabelKey] = "v1"
+	if got := surplus(ds, revisions, revisions[3], []*corev1.Pod{pod}); !slices.Equal(got, revisions[1:2]) {
+		t.Errorf("got %v, want only web-v2", got)
+	}
+}
