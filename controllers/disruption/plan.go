@@ -45,7 +45,7 @@ func (s state) expected() (count, healthy int, err error) {
 	spec := s.pdb.Spec
 	if !scaled(s.pdb) {
 		if spec.MinAvailable == nil {
-			return len(s.pods), len(s.pods), nil
+			return 0, 0, nil // No pod is expected, so no disruption is allowed.
 		}
 		return len(s.pods), int(spec.MinAvailable.IntVal), nil
 	}

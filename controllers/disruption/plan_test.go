@@ -71,6 +71,7 @@ func TestStatus(t *testing.T) {
 		{"maxUnavailable in percent, rounded up", "", "30%", "a b c d e", 5, nil, "2: 5 of 3 of 5, 0", 0},
 		{"maxUnavailable 0", "", "0", "a b c", 3, nil, "0: 3 of 3 of 3, 0", 0},
 		{"scaled to nothing", "", "1", "a", 0, nil, "0: 1 of 0 of 0, 0", 0},
+		{"neither limit", "", "", "a b c", 0, nil, "0: 3 of 0 of 0, 0", 0},
 		{"no pods", "0", "", "", 0, nil, "0: 0 of 0 of 0, 0", 0},
 		{"a granted eviction", "1", "", "a b c", 0, map[string]time.Duration{"a": 30 * time.Second}, "1: 2 of 1 of 3, 1", 90 * time.Second},
 		{"an eviction under way", "1", "", "a:going b c", 0, map[string]time.Duration{"a": time.Second}, "1: 2 of 1 of 3, 0", 0},
