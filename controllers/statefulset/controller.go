@@ -18,6 +18,7 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
+	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
@@ -41,6 +42,7 @@ type controller struct {
 	backoff  *podbackoff.Tracker
 	events   record.EventRecorder
 	ran      *elapsed.Record
+	clock    clock.PassiveClock
 
 	ownedClaims runtime.Index[*corev1.PersistentVolumeClaim] // by the UID of their controller
 }
@@ -71,7 +73,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		history:  revision.History{Client: d.Client, ByOwner: revisions, Kind: kind},
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
 		inFlight: inFlight, events: d.Recorder, ran: d.Elapsed, ownedClaims: ownedClaims,
-		backoff: podbackoff.New(d.Clock, d.Recorder),
+		backoff: podbackoff.New(d.Clock, d.Recorder), clock: d.Clock,
 	}
 	pods := runtime.PodEvents{
 		Queue: q, Kind: kind.GroupKind(), InFlight: inFlight,
@@ -137,6 +139,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 		again, manageErr = c.manage(ctx, key, s, current, update)
 	}
 	next, after := s.status()
+	s.setRecreateProgress(&next, c.clock.Now())
 	if !equality.Semantic.DeepEqual(set.Status, next) {
 		updated := set.DeepCopy()
 		updated.Status = next

@@ -10,7 +10,8 @@
 // it. With the policy OrderedReady, a pod is created only when all of lower
 // numbers are available, and deleted for good only when all of higher numbers
 // are gone. A rolling update goes from the highest number down to the partition
-// and takes away no available pod when maxUnavailable are not.
+// and takes away no available pod when maxUnavailable are not. With the
+// strategy Recreate, no pod is created while one of another revision exists.
 //
 // A pod that is of an outdated template and cannot become ready, as it is pending or
 // crashes, holds up nothing: it is replaced at once, so that a StatefulSet stuck on a

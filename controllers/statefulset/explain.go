@@ -43,6 +43,10 @@ func (s state) waits() (waits []runtime.Wait) {
 	if s.set.Status.ObservedGeneration < s.set.Generation {
 		add(me, "the controller to observe its latest generation")
 	}
+	if s.awaitsOldPods() {
+		add(me, "%s of other revisions to end before any pod of revision %s is created (update strategy Recreate)", runtime.Pods(s.countOldPods()), s.update)
+		return waits
+	}
 	missing, old, held := s.omitted(), 0, 0
 	var blocker *numbered
 	for i := range s.replicas {
@@ -70,7 +74,7 @@ func (s state) waits() (waits []runtime.Wait) {
 	if old > 0 {
 		switch {
 		case !s.rolling():
-			add("you", "%s to be deleted manually, then recreated from revision %s (update strategy OnDelete)", runtime.Pods(old), s.update)
+			add("you", "%s to be deleted manually, then recreated from revision %s (update strategy %s)", runtime.Pods(old), s.update, s.set.Spec.UpdateStrategy.Type)
 		case blocker != nil && s.outdated(*blocker) && ordered:
 			add("you", "%s to be replaced by revision %s: %s is running but not ready; delete it if it will never become ready", runtime.Pods(old), s.update, blocker.pod.Name)
 		case blocker != nil:

@@ -22,6 +22,7 @@ func TestWaits(t *testing.T) {
 		"rolls, an old one may be at work": {nil, "0:old 1:old,never-ready 2", "web-1 is running but not ready; delete it", "you"},
 		"held by the partition":            {partition(2), "0:old 1:old 2", "below the partition, 2", "you"},
 		"replaced by hand":                 {onDelete, "0:old 1 2", "to be deleted manually", "you"},
+		"recreates":                        {recreate, "0:old,going 2:old,going", "2 pods of other revisions to end", "controller statefulset"},
 		"one too many":                     {nil, "0 1 2 3", "1 pod to be deleted", "controller statefulset"},
 	} {
 		set := newSet(3)

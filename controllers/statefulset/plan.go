@@ -79,7 +79,7 @@ func (s state) omitted() int { return count(s.set) - len(s.replicas) }
 func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.StatefulSetRevisionLabel] }
 
 func (s state) rolling() bool {
-	return s.set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType
+	return s.set.Spec.UpdateStrategy.Type == appsv1.RollingUpdateStatefulSetStrategyType
 }
 
 // partition is the lowest number that is updated.
@@ -148,6 +148,9 @@ func crashing(p *corev1.Pod) bool {
 
 // decide returns what to do now.
 func (s state) decide() plan {
+	if s.awaitsOldPods() {
+		return s.deleteOldPods()
+	}
 	var p plan
 	if s.set.Spec.PodManagementPolicy == appsv1.ParallelPodManagement {
 		s.parallel(&p)
@@ -272,9 +275,14 @@ func (s state) status() (appsv1.StatefulSetStatus, time.Duration) {
 			out.UpdatedReplicas++
 		}
 	}
-	want := int32(count(s.set))
-	if s.current != s.update && out.Replicas == want && out.UpdatedReplicas == want && out.AvailableReplicas == want {
+	if s.current != s.update && s.complete(out) {
 		out.CurrentRevision, out.CurrentReplicas = s.update, out.UpdatedReplicas
 	}
 	return out, next
+}
+
+// complete reports whether the set has exactly the wanted pods, all of them updated and available.
+func (s state) complete(status appsv1.StatefulSetStatus) bool {
+	want := int32(count(s.set))
+	return status.Replicas == want && status.UpdatedReplicas == want && status.AvailableReplicas == want
 }
