@@ -224,12 +224,13 @@ func NewWithBackups(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic
 
 func (c *controller) enqueueClaim(claim *corev1.PersistentVolumeClaim) {
 	c.enqueueOutdatedVolume(claim)
-	if claim.Status.Phase != corev1.ClaimBound || needsExpansion(claim) {
+	if claim.Status.Phase != corev1.ClaimBound || needsExpansion(claim) || hasOutdatedModifyStatus(claim) {
 		c.queue.Add(claim.Namespace + "/" + claim.Name)
 	}
 }
 
 func (c *controller) enqueueVolume(v *corev1.PersistentVolume) {
+	c.enqueueModifiedClaim(v)
 	if isOwnVolume(v) && (decideVolumeAction(v) != volumeKeep || c.outdatedClaimOf(v) != nil) {
 		c.queue.Add(v.Name)
 	}
@@ -320,6 +321,10 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	case claim == nil:
 		return 0, nil
 	case claim.Spec.VolumeName != "":
+		claim, err = c.refuseModification(ctx, claim)
+		if err != nil {
+			return 0, err
+		}
 		return c.expand(ctx, claim)
 	}
 	return c.provision(ctx, key, claim)

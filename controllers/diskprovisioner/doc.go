@@ -3,7 +3,8 @@
 //
 // It reads PVCs, PVs, StorageClasses, Nodes, CSINodes and pods, and polls the nodes for their storage pools. It creates
 // the pools' StorageClasses and the CSIDriver object if they are missing. It writes CSIStorageCapacity objects for the
-// scheduler, PVs, the selected node of a PVC for which the scheduler selects none, and the resize status of PVCs.
+// scheduler, PVs, the selected node of a PVC for which the scheduler selects none, and the resize and modification
+// status of PVCs.
 //
 // A volume is created on the node that the scheduler selected. If that node is full or unreachable, the controller
 // removes the selected-node annotation and the scheduler selects again.

@@ -113,5 +113,8 @@ func (c *controller) explainBoundClaim(claim *corev1.PersistentVolumeClaim) []ru
 			return []runtime.Wait{{For: "its volume to be expanded: " + warning, By: describeLocation(name)}}
 		}
 	}
+	if class := requestedAttributesClass(claim); class != "" {
+		return []runtime.Wait{{For: "a supported PVC spec: " + modificationRefusal(v, class), By: "you"}}
+	}
 	return nil
 }

@@ -164,7 +164,7 @@ func unsupportedReason(claim *corev1.PersistentVolumeClaim, class *storagev1.Sto
 		return "a claim with a selector can only bind to an existing volume, because a new volume has no labels. Remove the selector"
 	}
 	if vac := ptr.Deref(claim.Spec.VolumeAttributesClassName, ""); vac != "" {
-		return fmt.Sprintf("volumes of %s have no attributes that the VolumeAttributesClass %s could set", class.Provisioner, vac)
+		return noAttributesMessage(class.Provisioner, vac)
 	}
 	return ""
 }
