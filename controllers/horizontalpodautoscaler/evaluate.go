@@ -189,8 +189,10 @@ func (c *controller) proposeValue(used int64, err error, goal autoscalingv2.Metr
 			serving++
 		}
 	}
+	// The target of an Object metric may have both values, and then its type selects one.
+	perPod := goal.Type == autoscalingv2.AverageValueMetricType && goal.AverageValue != nil
 	switch {
-	case goal.Value != nil && goal.Value.MilliValue() > 0:
+	case !perPod && goal.Value != nil && goal.Value.MilliValue() > 0:
 		if serving == 0 && t.current > 0 {
 			return 0, autoscalingv2.MetricValueStatus{}, errors.New("no pod is ready")
 		}
