@@ -30,7 +30,7 @@ func (all Results) manualTable(name string) (string, error) {
 	case "million":
 		runs := Results{all.largest(Tripod, 1)}.withQuiet()
 		return runs.figureTable(Services, Policies, Memory, PeakMemory, LiveHeap, StoreSize, Disk, IdleCPU, IdleCPUOfNodes,
-			IdleMachineLoad, Bind, Restart, RestartBind, DisruptedPods) + runs.saturationNote(), nil
+			IdleMachineLoad, Bind, Restart, RestartBind, RestartMemory, DisruptedPods) + runs.saturationNote(), nil
 	}
 	return "", errors.New("the manual has no such table")
 }
