@@ -289,7 +289,7 @@ func (c *controller) wanted(r *rollout, rs *appsv1.ReplicaSet, sizes map[string]
 		want.Spec.MinReadySeconds = d.Spec.MinReadySeconds
 	}
 	// The annotations describe the last resize, so a new maxSurge alone does not change them. A paused rollout is spread
-	// over its ReplicaSets anew in each reconcile.
+	// over its ReplicaSets again in each reconcile.
 	desired, _ := intAnnotation(rs, desiredAnnotation)
 	outdated := size > 0 && (desired != *d.Spec.Replicas || d.Spec.Paused && len(r.active()) > 1)
 	if resized && (size != *rs.Spec.Replicas || outdated) {
