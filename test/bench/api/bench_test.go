@@ -26,6 +26,7 @@ type scale struct {
 	watches  int
 	events   int // of a round
 	replicas int
+	nodes    int // the least that the Deployment runs on
 	burst    int // pods at once
 	rest     time.Duration
 
@@ -74,6 +75,7 @@ func TestBench(t *testing.T) {
 	s := full
 	s.objects = load.Number(t, "TRIPOD_BENCH_OBJECTS", s.objects)
 	s.replicas = min(s.replicas, s.objects)
+	s.nodes = load.Number(t, "TRIPOD_BENCH_NODES", 0)
 	s.rounds = load.Number(t, "TRIPOD_BENCH_ROUNDS", s.rounds)
 	for env, list := range map[string]*[]int{"TRIPOD_BENCH_CLIENTS": &s.clients, "TRIPOD_BENCH_PEERS": &s.peers} {
 		if n := load.Number(t, env, 0); n > 0 {

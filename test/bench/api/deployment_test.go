@@ -26,8 +26,11 @@ type life struct {
 
 // deployment scales a Deployment from nothing to many hollow pods and deletes it, with its pods left to the garbage collector.
 func deployment(t *testing.T, p *plane.Plane, s scale) []measurement {
-	p.Grow(t, (s.replicas+podsOfNode-1)/podsOfNode)
+	p.Grow(t, max(s.nodes, (s.replicas+podsOfNode-1)/podsOfNode))
 	p.Kubelets(t)
+	if s.nodes > 0 {
+		settle(t, p)
+	}
 	rounds := runRounds(t, p, max(1, s.rounds/3), func() life { return live(t, p, s.replicas) })
 	seconds := func(what string, f func(life) time.Duration) measurement {
 		return measurement{fmt.Sprintf("Deployment of %d: %s", s.replicas, what), "s", load.Median(rounds, func(l life) float64 { return f(l).Seconds() }), figure.Less}

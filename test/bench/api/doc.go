@@ -12,6 +12,6 @@
 //
 // For who makes it faster: TRIPOD_BENCH_OBJECTS=500 is how many objects are written, listed and kept, TRIPOD_BENCH_ROUNDS=1
 // how often, TRIPOD_BENCH_CLIENTS=50 by how many clients, TRIPOD_BENCH_PEERS=3 on how many hosts. TRIPOD_BENCH_PROFILES=DIR
-// takes profiles of the processes. TRIPOD_BENCH_PEER=/PATH/OF/controld puts an earlier build of ours in upstream's place, and
-// "none" leaves that empty.
+// takes profiles of the processes. TRIPOD_BENCH_NODES=1000 gives the Deployment that many nodes, which send no heartbeats.
+// TRIPOD_BENCH_PEER=/PATH/OF/controld puts an earlier build of ours in upstream's place, and "none" leaves that empty.
 package api
