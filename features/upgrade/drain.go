@@ -66,8 +66,12 @@ func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained 
 	for _, b := range budgets {
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
 		if err == nil && b.Status.DisruptionsAllowed == 0 && slices.ContainsFunc(pods, func(p *v1.Pod) bool { return p.Namespace == b.Namespace && selector.Matches(labels.Set(p.Labels)) }) {
-			warnings = append(warnings, fmt.Sprintf("the disruption budget %s/%s allows no eviction now (%d healthy, %d required): unless an operator moves its pods off a cordoned node, the drain stops after %s; then add replicas or loosen the budget",
-				b.Namespace, b.Name, b.Status.CurrentHealthy, b.Status.DesiredHealthy, stageTimeouts[Drain]))
+			cause := fmt.Sprintf("%d healthy, %d required", b.Status.CurrentHealthy, b.Status.DesiredHealthy)
+			if b.Spec.MinAvailable == nil && b.Spec.MaxUnavailable == nil {
+				cause = "it needs minAvailable or maxUnavailable"
+			}
+			warnings = append(warnings, fmt.Sprintf("the disruption budget %s/%s allows no eviction now (%s): unless an operator moves its pods off a cordoned node, the drain stops after %s; then add replicas or loosen the budget",
+				b.Namespace, b.Name, cause, stageTimeouts[Drain]))
 		}
 	}
 	slices.SortFunc(problems, func(a, b health.Result) int { return cmp.Compare(a.Message, b.Message) })

@@ -208,7 +208,7 @@ func TestPreflight_BlockingProblems(t *testing.T) {
 	}
 	undrainable, warnings := checkDrain([]*v1.Pod{pod("bare", "a", nil), pod("db", "a", owned), pod("web", "a", owned), pod("far", "skipped", nil)},
 		[]policyv1.PodDisruptionBudget{budget("db", 0), budget("web", 1), budget("far", 0)}, func(node string) bool { return node == "a" })
-	if !slices.EqualFunc(warnings, []string{"budget n/db"}, strings.Contains) {
+	if !slices.EqualFunc(warnings, []string{"budget n/db allows no eviction now (it needs minAvailable or maxUnavailable)"}, strings.Contains) {
 		t.Errorf("got warnings %q, want one about budget n/db", warnings)
 	}
 	got := slices.Concat(
