@@ -32,7 +32,8 @@ type Config struct {
 	Client kubernetes.Interface
 	// Informers are the shared caches. Run starts what it needs of them.
 	Informers informers.SharedInformerFactory
-	// Profiles say how pods are placed; nil: profile.Default.
+	// Profiles say how pods are placed; nil: profile.Default. If the cluster has feature gates on, pass them to
+	// profile.Config.WithGates. The scheduler may otherwise overcommit nodes whose devices take CPU or memory.
 	Profiles *profile.Config
 	// Binders is how many bindings are under way at once; default 32.
 	Binders    int

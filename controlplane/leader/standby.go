@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
+	utilfeature "k8s.io/apiserver/pkg/util/feature"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/warmcache"
 	"github.com/tripod-cluster/tripod/internal/kube/clientmetrics"
 	"github.com/tripod-cluster/tripod/scheduling"
+	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
 
 const (
@@ -65,8 +67,9 @@ func (r *Runner) prepareStandbys(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	profiles := r.Profiles.WithGates(plugin.ReadGates(utilfeature.DefaultFeatureGate.Enabled)) // The API server has set the gates by now.
 	r.standbys.run(ctx, r.Log, func() *standby {
-		return startStandby(ctx, caches, scheduling.Config{Client: schedulerClient, Profiles: r.Profiles, Log: r.Log})
+		return startStandby(ctx, caches, scheduling.Config{Client: schedulerClient, Profiles: profiles, Log: r.Log})
 	})
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/extender"
+	"github.com/tripod-cluster/tripod/scheduling/plugin"
 	"github.com/tripod-cluster/tripod/scheduling/plugins/noderesources"
 )
 
@@ -29,6 +30,8 @@ type Config struct {
 	BackoffFirst, BackoffMost time.Duration
 	// Extenders are asked about the pods that they concern, in this order.
 	Extenders []*extender.Extender
+	// Gates are the feature gates that the profiles follow. Use WithGates to change them.
+	Gates plugin.Gates
 	// Source is the configuration as it was read, for what concerns a process and
 	// not a decision: client, leader election.
 	Source configv1.KubeSchedulerConfiguration

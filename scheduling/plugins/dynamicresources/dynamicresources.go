@@ -33,22 +33,19 @@ import (
 
 const name = "DynamicResources"
 
-// features are those of kube-scheduler that are on by default.
-var features = structured.Features{AdminAccess: true, PrioritizedList: true, PartitionableDevices: true, DeviceTaints: true, DeviceBindingAndStatus: true,
-	ConsumableCapacity: true, FractionalCapacityRange: true}
-
 // Plugin is the filter, and allocates.
 type Plugin struct {
 	searches time.Duration // bounds the search for devices on one node; 0: unbounded
 	binds    time.Duration // bounds the wait for devices to be attached
 	compiled *cel.Cache
+	gates    plugin.Gates
 }
 
 // New makes the filter. It looks for devices on one node for at most searches, 0
 // for as long as it takes, and waits for chosen ones to be attached for at most
 // binds.
 func New(searches, binds time.Duration) *Plugin {
-	return &Plugin{searches: searches, binds: binds, compiled: cel.NewCache(64, cel.Features{EnableConsumableCapacity: features.ConsumableCapacity})}
+	return &Plugin{searches: searches, binds: binds, compiled: newSelectorCache(plugin.Gates{})}
 }
 
 // Name of the filter.
@@ -139,7 +136,7 @@ func (f *Plugin) read(p *cluster.Pod, o plugin.Objects) (*needs, error) {
 		n.stale = made(p.Pod, o)
 	}
 	n.allocator = sync.OnceValues(func() (structured.Allocator, error) {
-		return structured.NewAllocator(context.Background(), features, taken(o), deviceClasses{o}, o.ResourceSlices(), f.compiled)
+		return structured.NewAllocator(context.Background(), allocatorFeatures(f.gates), taken(o), deviceClasses{o}, o.ResourceSlices(), f.compiled)
 	})
 	return n, nil
 }

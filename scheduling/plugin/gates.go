@@ -1,0 +1,16 @@
+package plugin
+
+import "k8s.io/component-base/featuregate"
+
+// Gates has the Kubernetes feature gates that change the scheduler's decisions. In the zero value, all are off.
+type Gates struct {
+	// ListTypeAttributes lets selectors and constraints use device attributes that are lists.
+	ListTypeAttributes bool
+}
+
+// ReadGates calls enabled once with the Kubernetes name of each gate.
+func ReadGates(enabled func(featuregate.Feature) bool) Gates {
+	return Gates{
+		ListTypeAttributes: enabled("DRAListTypeAttributes"),
+	}
+}
