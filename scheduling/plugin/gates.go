@@ -6,11 +6,14 @@ import "k8s.io/component-base/featuregate"
 type Gates struct {
 	// ListTypeAttributes lets selectors and constraints use device attributes that are lists.
 	ListTypeAttributes bool
+	// OptionalNodeOperations allows devices whose ResourceSlice has skipNodeOperations.
+	OptionalNodeOperations bool
 }
 
 // ReadGates calls enabled once with the Kubernetes name of each gate.
 func ReadGates(enabled func(featuregate.Feature) bool) Gates {
 	return Gates{
-		ListTypeAttributes: enabled("DRAListTypeAttributes"),
+		ListTypeAttributes:     enabled("DRAListTypeAttributes"),
+		OptionalNodeOperations: enabled("DRAOptionalNodeOperations"),
 	}
 }

@@ -52,8 +52,12 @@ func New(searches, binds time.Duration) *Plugin {
 func (*Plugin) Name() string { return name }
 
 // Wakes: devices, claims or classes changed, or a node did.
-func (*Plugin) Wakes() plugin.Event {
-	return plugin.NodeAdded | plugin.NodeLabels | plugin.NodeAllocatable | plugin.ClaimsChanged
+func (f *Plugin) Wakes() plugin.Event {
+	events := plugin.NodeAdded | plugin.NodeLabels | plugin.NodeAllocatable | plugin.ClaimsChanged
+	if f.gates.OptionalNodeOperations {
+		events |= plugin.NodeFeatures
+	}
+	return events
 }
 
 // Helps: the claim that changed is the pod's, or devices may have come free.
@@ -77,7 +81,9 @@ type claim struct {
 	broken bool
 }
 
-func (c *claim) reaches(n *corev1.Node) bool { return !c.broken && (c.on == nil || c.on.Match(n)) }
+func (c *claim) reaches(n *corev1.Node) bool {
+	return !c.broken && (c.on == nil || c.on.Match(n)) && supportsAllocation(n, c.Status.Allocation)
+}
 
 // needs are the claims of a pod, and what is there to allocate for them.
 type needs struct {

@@ -1,10 +1,13 @@
 package dynamicresources
 
 import (
+	"slices"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
 
+	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 	"github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
@@ -47,5 +50,49 @@ func TestListAttributes_SelectorsAndConstraints(t *testing.T) {
 		if got := r.fits(schedtest.Pod("p", "", "", claiming(c.claim))); got != c.want {
 			t.Errorf("claim %s with the gate set to %t: got the nodes %q, want %q", c.claim, c.enabled, got, c.want)
 		}
+	}
+}
+
+// reserve returns the reservation for the pod on the node.
+func (r *rig) reserve(t *testing.T, pod *corev1.Pod, node string) *reservation {
+	t.Helper()
+	held, err := r.plugin.Reserve(cluster.NewPod(pod), r.Get(node), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return held.(*reservation)
+}
+
+func TestSkipNodeOperations_NeedsGateAndDeclaredFeature(t *testing.T) {
+	skipped := []resourcev1.SkipNodeOperation{resourcev1.SkipNodeOperationAll}
+	claim, pod := claimOf("one", exactly(1)), schedtest.Pod("p", "", "", claiming("one"))
+	r := newRig(claim)
+	shared := slice("pool", "0")
+	shared.Spec.NodeName, shared.Spec.AllNodes, shared.Spec.SkipNodeOperations = nil, new(true), skipped
+	r.objects().Slices = []*resourcev1.ResourceSlice{shared}
+	r.Get("b").Status.DeclaredFeatures = []string{"DRAOptionalNodeOperations"}
+	ungated := r.reserve(t, pod, "a")
+	if got := ungated.claims[0].result.Devices.Results[0].SkipNodeOperations; len(got) > 0 {
+		t.Errorf("without the gate: got skipNodeOperations %v, want none", got)
+	}
+	ungated.Release()
+
+	r.plugin = r.plugin.WithGates(plugin.Gates{OptionalNodeOperations: true})
+	if got := r.fits(pod); got != "b" {
+		t.Fatalf("new allocation: got the nodes %q, want b", got)
+	}
+	if r.plugin.Wakes()&plugin.NodeFeatures == 0 {
+		t.Error("a node that declares the feature later does not wake the pod")
+	}
+	held := r.reserve(t, pod, "b")
+	allocation := held.claims[0].result
+	if got := allocation.Devices.Results[0].SkipNodeOperations; !slices.Equal(got, skipped) {
+		t.Errorf("got skipNodeOperations %v, want %v", got, skipped)
+	}
+
+	held.Release()
+	claim.Status.Allocation = allocation
+	if got := r.fits(pod); got != "b" {
+		t.Errorf("existing allocation: got the nodes %q, want b", got)
 	}
 }
