@@ -59,10 +59,34 @@ func (s *Scheduler) syncNomination(e *pending, old *podtable.Row) {
 // pods that can use the previously reserved resources. The caller holds the lock.
 func (s *Scheduler) setNomination(p *cluster.Pod, node string) {
 	before := s.cluster.NominatedOn(p.UID)
-	s.cluster.Nominate(p, node)
+	s.cluster.Nominate(s.nominee(p, node), node)
 	if before != node {
 		s.releaseReservation(before)
 	}
+}
+
+// nominee returns the pod with the requests that it will have on the node. If a nomination did not cover the pod's devices,
+// the replacements of its victims would take their room, and the pod would preempt without end.
+func (s *Scheduler) nominee(p *cluster.Pod, node string) *cluster.Pod {
+	if node == "" || !s.cfg.Profiles.Gates.NodeAllocatableResources {
+		return p
+	}
+	n := s.cluster.Get(node)
+	if n == nil {
+		return p
+	}
+	for _, filter := range s.profiles[p.Spec.SchedulerName].Filters {
+		estimator, ok := filter.(plugin.Estimator)
+		if !ok {
+			continue
+		}
+		if requests, differ := estimator.RequestsOn(p, n, s.objects); differ {
+			amended := *p
+			amended.Requests = requests
+			p = &amended
+		}
+	}
+	return p
 }
 
 // releaseReservation requeues the pods that were rejected because of a nomination on the node.

@@ -107,7 +107,7 @@ func (p *placer) take(ctx context.Context, e *pending, prof *engine.Profile, n *
 	}
 	nominated := p.cluster.NominatedOn(pod.UID)
 	p.cluster.Nominate(pod, "")
-	p.cluster.Assume(pod, node)
+	p.cluster.Assume(plugin.Amended(pod, held), node)
 	p.queue.placed(e, time.Now())
 	if nominated != node {
 		p.releaseReservation(nominated)
@@ -149,6 +149,9 @@ func (p *placer) refuse(ctx context.Context, e *pending, prof *engine.Profile, r
 	case !p.engine.AwaitsVictims(pod, prof):
 		// Preemption cannot help any more, so the pod must not keep room from the others.
 		p.setNomination(pod, "")
+	case p.cfg.Profiles.Gates.NodeAllocatableResources:
+		// A new scheduler may have read the nomination before the pod's node and devices.
+		p.setNomination(pod, p.cluster.NominatedOn(pod.UID))
 	}
 	shape := p.engine.ShapeOf(pod, prof)
 	p.queue.refuse(e, shape, by, now)

@@ -5,6 +5,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/tripod-cluster/tripod/internal/kube/deviceresources"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/simulation"
 )
@@ -37,9 +38,10 @@ func (s *Scheduler) addAssumptions(state *simulation.State) {
 		if pod.NodeName != "" {
 			continue
 		}
-		if _, node := s.cluster.Lookup(pod.UID); node != nil {
+		if counted, node := s.cluster.Lookup(pod.UID); node != nil {
 			bound := *pod.Pod()
 			bound.Spec.NodeName = node.Name
+			deviceresources.Copy(&bound.Status, &counted.Whole().Status)
 			state.Rows[i] = podtable.FromPod(&bound)
 		}
 	}

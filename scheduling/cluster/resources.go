@@ -7,6 +7,7 @@ import (
 	apiresource "k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/component-helpers/resource"
 
+	"github.com/tripod-cluster/tripod/internal/kube/deviceresources"
 	"github.com/tripod-cluster/tripod/internal/kube/resourcesum"
 )
 
@@ -47,12 +48,21 @@ func Of(l corev1.ResourceList) Resources {
 
 var podOptions = resource.PodResourcesOptions{UseStatusResources: true, InPlacePodLevelResourcesVerticalScalingEnabled: true}
 
+// optionsFor includes the resources of a bound pod's devices. Those in the status of a pending pod remain from a failed
+// attempt, which may have chosen other devices.
+func optionsFor(p *corev1.Pod) resource.PodResourcesOptions {
+	if p.Spec.NodeName == "" {
+		return podOptions
+	}
+	return deviceresources.Include(podOptions)
+}
+
 // OfPod is what a pod asks for: its containers, init containers, sidecars,
 // overhead and what a resize in place has been granted, as the kubelet counts.
 func OfPod(p *corev1.Pod) Resources {
 	requests, ok := singleContainerRequests(p)
 	if !ok {
-		requests = resourcesum.Requests(p, podOptions)
+		requests = resourcesum.Requests(p, optionsFor(p))
 	}
 	r := Of(requests)
 	r.Pods = 1
@@ -63,7 +73,7 @@ func OfPod(p *corev1.Pod) Resources {
 // The general computation allocates several maps, and every peer needs the result for every version of every pod.
 func singleContainerRequests(p *corev1.Pod) (corev1.ResourceList, bool) {
 	if s := &p.Spec; len(s.Containers) != 1 || len(s.InitContainers)+len(p.Status.InitContainerStatuses) > 0 ||
-		s.Resources != nil || s.Overhead != nil || resource.IsPodResizeInfeasible(p) {
+		s.Resources != nil || s.Overhead != nil || deviceresources.Present(p) || resource.IsPodResizeInfeasible(p) {
 		return nil, false
 	}
 	requests := p.Spec.Containers[0].Resources.Requests
@@ -121,7 +131,7 @@ func forScore(p *corev1.Pod, r Resources) Resources {
 	if len(missing) == 0 {
 		return r
 	}
-	o := podOptions
+	o := optionsFor(p)
 	o.NonMissingContainerRequests = missing
 	all := Of(resourcesum.Requests(p, o))
 	r.MilliCPU, r.Memory = all.MilliCPU, all.Memory

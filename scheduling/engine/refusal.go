@@ -35,12 +35,19 @@ func (r *Refusal) count(why *plugin.Reason, nodes int, prof *Profile) {
 	for _, t := range why.Texts {
 		r.Reasons[t] += nodes
 	}
-	if slices.Contains(r.Plugins, why.Plugin) {
+	r.addPlugin(why.Plugin, prof)
+	if why.Related != "" {
+		r.addPlugin(why.Related, prof)
+	}
+}
+
+func (r *Refusal) addPlugin(name string, prof *Profile) {
+	if slices.Contains(r.Plugins, name) {
 		return
 	}
-	r.Plugins = append(r.Plugins, why.Plugin)
+	r.Plugins = append(r.Plugins, name)
 	for _, f := range prof.Filters {
-		if f.Name() == why.Plugin {
+		if f.Name() == name {
 			r.Wakes |= f.Wakes()
 		}
 	}

@@ -8,12 +8,15 @@ type Gates struct {
 	ListTypeAttributes bool
 	// OptionalNodeOperations allows devices whose ResourceSlice has skipNodeOperations.
 	OptionalNodeOperations bool
+	// NodeAllocatableResources counts the CPU, memory and other node resources that devices take.
+	NodeAllocatableResources bool
 }
 
 // ReadGates calls enabled once with the Kubernetes name of each gate.
 func ReadGates(enabled func(featuregate.Feature) bool) Gates {
 	return Gates{
-		ListTypeAttributes:     enabled("DRAListTypeAttributes"),
-		OptionalNodeOperations: enabled("DRAOptionalNodeOperations"),
+		ListTypeAttributes:       enabled("DRAListTypeAttributes"),
+		OptionalNodeOperations:   enabled("DRAOptionalNodeOperations"),
+		NodeAllocatableResources: enabled("DRANodeAllocatableResources"),
 	}
 }

@@ -65,6 +65,8 @@ type Reason struct {
 	// OfPod means that the node has shown a fault of the pod, which is placed on no other one either. Only a Check that is
 	// Alone may say so.
 	OfPod bool
+	// Related names another filter whose Wakes can also turn this refusal. It is usually empty.
+	Related string
 }
 
 // Refuse makes a Reason of a filter that the removal of pods may turn.
@@ -267,6 +269,29 @@ type Reservation interface {
 	// Release ends it, with the view locked: what it took is known to all by then,
 	// or is given up.
 	Release()
+}
+
+// Estimator is a Filter for which a pod's requests can depend on the node.
+type Estimator interface {
+	// RequestsOn returns all that the pod would take of the node, whether or not there is room. It returns false if it
+	// adds nothing to the pod's own requests.
+	RequestsOn(*cluster.Pod, *cluster.Node, Objects) (cluster.Resources, bool)
+}
+
+// Amender is a Reservation that can change what the pod takes of its node.
+type Amender interface {
+	// Amended returns the pod as it will be when it is bound, or nil if its requests stay the same.
+	Amended() *corev1.Pod
+}
+
+// Amended returns the pod that counts on the node while the reservations are committed.
+func Amended(p *cluster.Pod, held []Reservation) *cluster.Pod {
+	for _, reservation := range held {
+		if amender, ok := reservation.(Amender); ok && amender.Amended() != nil {
+			p = cluster.NewPod(amender.Amended())
+		}
+	}
+	return p
 }
 
 // Freer is a Filter that may refuse a pod for the sake of something that nobody

@@ -102,11 +102,12 @@ func (s *Simulation) place(pod *v1.Pod, options Options) Placement {
 	for _, victim := range placement.Victims {
 		s.RemovePod(victim)
 	}
-	if err := s.reserve(pending, profile, placement.Node); err != nil {
+	held, err := s.reserve(pending, profile, placement.Node)
+	if err != nil {
 		s.Revert(before)
 		return Placement{Reason: NoRoom, Message: err.Error()}
 	}
-	bound := *pod
+	bound := *plugin.Amended(pending, held).Pod
 	bound.Spec.NodeName = placement.Node
 	s.AddPod(&bound)
 	placement.NeedsExtender = slices.ContainsFunc(s.profiles.Extenders, func(x *extender.Extender) bool { return x.Concerns(pod) })
@@ -161,21 +162,26 @@ func (s *Simulation) alternatives(pod *cluster.Pod, profile *engine.Profile, cho
 }
 
 // reserve takes the volumes and devices that a pod needs on a node.
-func (s *Simulation) reserve(pod *cluster.Pod, profile *engine.Profile, node string) error {
+func (s *Simulation) reserve(pod *cluster.Pod, profile *engine.Profile, node string) ([]plugin.Reservation, error) {
 	if !pod.HasClaims() && len(pod.Requests.Scalars) == 0 {
-		return nil
+		return nil, nil
 	}
 	// Reservation.Release cannot undo this, because it would also release a PVC that an earlier pod shares.
 	previous := s.objects.held
 	s.objects.held = CopyHeld(previous)
 	s.onRevert(func() { s.objects.held = previous })
+	var held []plugin.Reservation
 	for _, filter := range profile.Filters {
 		if reserver, ok := filter.(plugin.Reserver); ok {
-			if _, err := reserver.Reserve(pod, s.cluster.Get(node), s.objects); err != nil {
-				return err
+			reservation, err := reserver.Reserve(pod, s.cluster.Get(node), s.objects)
+			if err != nil {
+				return nil, err
+			}
+			if reservation != nil {
+				held = append(held, reservation)
 			}
 		}
 	}
 	s.commitDevices(pod.Pod)
-	return nil
+	return held, nil
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/component-helpers/storage/volume"
 
 	"github.com/tripod-cluster/tripod/api/autoscaling"
+	"github.com/tripod-cluster/tripod/scheduling/plugin"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	"github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
@@ -223,4 +224,30 @@ func TestStartNode_CountsEachMatchingDaemonSetOnce(t *testing.T) {
 	if got := s.PlaceOn(replica("p", "1", ""), "a"); got.Reason != NoNode || len(s.PodsOn("a")) != 1 {
 		t.Errorf("got %+v and %d pods after Revert, want the tainted node with one pod", got, len(s.PodsOn("a")))
 	}
+}
+
+func TestDrain_CountsNodeResourcesOfDevices(t *testing.T) {
+	slice := &resourcev1.ResourceSlice{Spec: resourcev1.ResourceSliceSpec{
+		Driver: "cpu.example.com", Pool: resourcev1.ResourcePool{Name: "b", ResourceSliceCount: 1}, NodeName: new("b"),
+	}}
+	objects := &schedtest.Objects{Slices: []*resourcev1.ResourceSlice{slice}, Devices: map[string]*resourcev1.DeviceClass{"cpu": {}}}
+	var pods []*v1.Pod
+	for _, name := range []string{"one", "two"} {
+		slice.Spec.Devices = append(slice.Spec.Devices, resourcev1.Device{Name: name, NodeAllocatableResources: map[v1.ResourceName]resourcev1.NodeAllocatableResource{
+			"cpu": {Mapping: &resourcev1.NodeAllocatableMapping{DeviceMultiplier: new(resource.MustParse("2"))}},
+		}})
+		objects.DeviceClaims = append(objects.DeviceClaims, &resourcev1.ResourceClaim{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID("claim-" + name)},
+			Spec: resourcev1.ResourceClaimSpec{Devices: resourcev1.DeviceClaim{Requests: []resourcev1.DeviceRequest{{
+				Name: "r", Exactly: &resourcev1.ExactDeviceRequest{DeviceClassName: "cpu", AllocationMode: resourcev1.DeviceAllocationModeExactCount, Count: 1},
+			}}}},
+		})
+		pods = append(pods, replica(name, "1", "a", func(p *v1.Pod) {
+			p.Spec.ResourceClaims = []v1.PodResourceClaim{{Name: "cpu", ResourceClaimName: &name}}
+		}))
+	}
+	state := twoNodes(objects, pods...)
+	expectDrain(t, state, "one:b two:b")
+	state.Profiles = profile.Default().WithGates(plugin.Gates{NodeAllocatableResources: true})
+	expectDrain(t, state, "one:b two:NoDevice")
 }

@@ -5,6 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/kube/deviceresources"
 )
 
 // FromPod returns the row of a decoded pod, which the row keeps. It omits the same fields as any other row, so that
@@ -66,11 +68,11 @@ func templateOf(pod *corev1.Pod) *corev1.Pod {
 		QOSClass: status.QOSClass, Reason: status.Reason, NominatedNodeName: status.NominatedNodeName,
 		Resources: status.Resources, AllocatedResources: status.AllocatedResources,
 		ResourceClaimStatuses: status.ResourceClaimStatuses, ExtendedResourceClaimStatus: status.ExtendedResourceClaimStatus,
-		NodeAllocatableResourceClaimStatuses: status.NodeAllocatableResourceClaimStatuses,
-		ContainerStatuses:                    templateStatuses(status.ContainerStatuses),
-		InitContainerStatuses:                templateStatuses(status.InitContainerStatuses),
-		EphemeralContainerStatuses:           templateStatuses(status.EphemeralContainerStatuses),
+		ContainerStatuses:          templateStatuses(status.ContainerStatuses),
+		InitContainerStatuses:      templateStatuses(status.InitContainerStatuses),
+		EphemeralContainerStatuses: templateStatuses(status.EphemeralContainerStatuses),
 	}}
+	deviceresources.Copy(&t.Status, status)
 	t.Spec.NodeName, t.Spec.Hostname, t.Spec.Volumes = "", "", nil
 	t.Spec.Containers, t.Spec.InitContainers = templateContainers(pod.Spec.Containers), templateContainers(pod.Spec.InitContainers)
 	if a := pod.Spec.Affinity; a != nil {

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/kube/deviceresources"
 )
 
 // Protobuf field numbers are part of the API, and never change.
@@ -32,7 +34,7 @@ const (
 const (
 	templateContainerFields       fieldSet = 1<<1 | 1<<2 | 1<<6 | 1<<8 | 1<<24
 	templateAffinityFields        fieldSet = 1<<2 | 1<<3
-	templateStatusFields          fieldSet = 1<<4 | 1<<9 | 1<<11 | 1<<15 | 1<<18 | 1<<19 | 1<<20 | 1<<21
+	templateStatusFields          fieldSet = 1<<4 | 1<<9 | 1<<11 | 1<<15 | 1<<18 | 1<<19 | 1<<20 | 1<<deviceresources.ProtobufField
 	templateContainerStatusFields fieldSet = 1<<1 | 1<<5 | 1<<7 | 1<<10 | 1<<11
 	templateConditionFields       fieldSet = 1<<1 | 1<<2 | 1<<5
 	omittedVolumeSources          fieldSet = 1<<2 | 1<<6 | 1<<16 | 1<<19 | 1<<26

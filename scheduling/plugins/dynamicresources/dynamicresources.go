@@ -94,6 +94,8 @@ type needs struct {
 	stale     *resourcev1.ResourceClaim            // made for extended in an earlier attempt
 	allocator func() (structured.Allocator, error) // made when it is needed first
 	searches  time.Duration
+	// nodeResources builds the index on first use. It returns nil unless the gate DRANodeAllocatableResources is on.
+	nodeResources func() nodeResourceIndex
 	// hopeless is what went wrong on one node and would on every other.
 	hopeless atomic.Pointer[plugin.Reason]
 }
@@ -141,8 +143,19 @@ func (f *Plugin) read(p *cluster.Pod, o plugin.Objects) (*needs, error) {
 	if len(n.extended) > 0 {
 		n.stale = made(p.Pod, o)
 	}
+	// The allocator and the index must see the same slices, or a device could be allocated without being counted.
+	resourceSlices := sync.OnceValue(o.ResourceSlices)
+	n.nodeResources = func() nodeResourceIndex { return nil }
+	if f.gates.NodeAllocatableResources {
+		n.nodeResources = sync.OnceValue(func() nodeResourceIndex { return indexNodeResources(resourceSlices()) })
+		for _, c := range n.allocated {
+			if hasOtherConsumer(c.ResourceClaim, p.UID) && n.nodeResources().hasMapping(c.Status.Allocation) {
+				return nil, fmt.Errorf("resource claim %s has a device that stands for node resources, and cannot be shared with another pod", c.Name)
+			}
+		}
+	}
 	n.allocator = sync.OnceValues(func() (structured.Allocator, error) {
-		return structured.NewAllocator(context.Background(), allocatorFeatures(f.gates), taken(o), deviceClasses{o}, o.ResourceSlices(), f.compiled)
+		return structured.NewAllocator(context.Background(), allocatorFeatures(f.gates), taken(o), deviceClasses{o}, resourceSlices(), f.compiled)
 	})
 	return n, nil
 }
@@ -242,7 +255,11 @@ func (f *Plugin) Prepare(p *cluster.Pod, v plugin.View) (*plugin.Check, *plugin.
 		return nil, nil
 	}
 	return &plugin.Check{Alone: true, Fits: func(node *cluster.Node) *plugin.Reason {
-		_, r := n.allocate(node)
+		all, r := n.allocate(node)
+		if r != nil {
+			return r
+		}
+		_, r = n.fitNodeResources(node, all)
 		return r
 	}}, nil
 }
@@ -260,6 +277,8 @@ type allocation struct {
 	// uses say which container has which request, for a claim that is made for
 	// extended resources.
 	uses []corev1.ContainerExtendedResourceRequest
+	// exclusive is set for a claim that was already allocated, and that only one pod may use.
+	exclusive bool
 }
 
 // allocate finds devices of the node for the claims that have none.

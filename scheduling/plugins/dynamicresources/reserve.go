@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/util/retry"
 	"k8s.io/dynamic-resource-allocation/resourceclaim"
 
+	"github.com/tripod-cluster/tripod/internal/kube/deviceresources"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
@@ -30,6 +31,8 @@ type reservation struct {
 	claims  []allocation // result is nil where the claim has its devices
 	objects plugin.Objects
 	timeout time.Duration
+	// amended is the pod with the node resources of its devices. It is nil if the status needs no change.
+	amended *corev1.Pod
 }
 
 // Reserve holds the devices that the node has for the pod.
@@ -42,18 +45,28 @@ func (f *Plugin) Reserve(p *cluster.Pod, n *cluster.Node, o plugin.Objects) (plu
 	if r != nil {
 		return nil, errors.New(r.Texts[0])
 	}
+	amended, r := need.fitNodeResources(n, all)
+	if r != nil {
+		return nil, errors.New(r.Texts[0])
+	}
+	if amended == nil && deviceresources.Present(p.Pod) { // An earlier attempt could not clear them.
+		amended = deviceresources.With(p.Pod, nil)
+	}
 	held := o.Held()
 	for _, a := range all {
 		held.Allocations[heldAs(a.claim)] = a.result
 	}
 	for _, c := range need.allocated {
-		all = append(all, allocation{claim: c.ResourceClaim})
+		all = append(all, allocation{claim: c.ResourceClaim, exclusive: need.nodeResources().hasMapping(c.Status.Allocation)})
 	}
 	if len(all) == 0 {
 		return nil, nil
 	}
-	return &reservation{pod: p.Pod, claims: all, objects: o, timeout: f.binds}, nil
+	return &reservation{pod: p.Pod, claims: all, objects: o, timeout: f.binds, amended: amended}, nil
 }
+
+// Amended implements plugin.Amender.
+func (r *reservation) Amended() *corev1.Pod { return r.amended }
 
 // Release lets go of what was held: the cache has it, or it is given up.
 func (r *reservation) Release() {
@@ -69,6 +82,11 @@ func (r *reservation) Release() {
 func (r *reservation) Commit(ctx context.Context, client kubernetes.Interface) error {
 	for i := range r.claims {
 		if err := r.write(ctx, client, &r.claims[i]); err != nil {
+			return err
+		}
+	}
+	if r.amended != nil {
+		if err := writeNodeResources(ctx, client, r.amended); err != nil {
 			return err
 		}
 	}
@@ -128,6 +146,8 @@ func (r *reservation) write(ctx context.Context, client kubernetes.Interface, a 
 			return errors.New("it was deallocated meanwhile")
 		case a.result != nil && next.Status.Allocation != nil:
 			return errors.New("another client allocated it meanwhile")
+		case a.exclusive && hasOtherConsumer(next, r.pod.UID):
+			return errors.New("another pod reserved it meanwhile")
 		}
 		if a.result != nil {
 			if !slices.Contains(next.Finalizers, resourcev1.Finalizer) {
@@ -166,6 +186,11 @@ func (r *reservation) tell(ctx context.Context, client kubernetes.Interface, a *
 // elsewhere frees them.
 func (r *reservation) Undo(ctx context.Context, client kubernetes.Interface) error {
 	var errs []error
+	if r.amended != nil {
+		if err := writeNodeResources(ctx, client, deviceresources.With(r.pod, nil)); !apierrors.IsNotFound(err) {
+			errs = append(errs, err)
+		}
+	}
 	for _, a := range r.claims {
 		switch {
 		case a.claim.Name == "": // not made yet
@@ -214,7 +239,7 @@ func (f *Plugin) Free(p *cluster.Pod, nodes []*cluster.Node, o plugin.Objects) f
 		return func(ctx context.Context, client kubernetes.Interface) error { return remove(ctx, client, n.stale) }
 	}
 	for _, c := range n.allocated {
-		if slices.ContainsFunc(c.Status.ReservedFor, func(r resourcev1.ResourceClaimConsumerReference) bool { return r.UID != p.UID }) ||
+		if hasOtherConsumer(c.ResourceClaim, p.UID) ||
 			!slices.ContainsFunc(nodes, func(n *cluster.Node) bool { return !c.reaches(n.Node) }) {
 			continue
 		}
@@ -228,6 +253,10 @@ func (f *Plugin) Free(p *cluster.Pod, nodes []*cluster.Node, o plugin.Objects) f
 		}
 	}
 	return nil
+}
+
+func hasOtherConsumer(c *resourcev1.ResourceClaim, pod types.UID) bool {
+	return slices.ContainsFunc(c.Status.ReservedFor, func(r resourcev1.ResourceClaimConsumerReference) bool { return r.UID != pod })
 }
 
 // attached says whether all devices of a claim are ready for the pod to start; an
