@@ -103,7 +103,7 @@ func (u *unschedulablePods) Collect(c chan<- prometheus.Metric) {
 	count := map[by]int{}
 	u.mu.Lock()
 	for _, e := range u.queue.byUID {
-		if e.at == waiting {
+		if e.at == waiting && !e.resize {
 			for _, f := range e.refusers {
 				count[by{f.Name(), e.pod.Spec.SchedulerName}]++
 			}

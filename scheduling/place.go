@@ -81,6 +81,9 @@ type action struct {
 // placeOne decides on a pod, and returns what is to be told to the API. Its caller
 // has the lock.
 func (p *placer) placeOne(ctx context.Context, e *pending) action {
+	if e.resize {
+		return p.preemptForResize(ctx, e)
+	}
 	pod := e.pod
 	prof := p.profiles[pod.Spec.SchedulerName]
 	d := p.engine.Decide(pod, prof)

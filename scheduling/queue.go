@@ -48,6 +48,7 @@ type pending struct {
 	prompt   bool            // flying: a claim of it came meanwhile, so that it need not pause
 	index    int             // in its heap
 	asks     bool            // extenders are asked about it
+	resize   bool            // it is bound, and its resize is deferred
 
 	nomination nominationStatus
 }
@@ -76,7 +77,7 @@ type queue struct {
 	nominatedOn func(types.UID) string
 	judged      map[types.UID]*pending // being judged: neither refused nor placed yet
 	swept       time.Time
-	counts      [gated + 1]int // by where
+	counts      [gated + 1]int // by where, without resizes
 }
 
 // newQueue makes one whose backoff grows from first to most. nominatedOn is the
@@ -100,7 +101,8 @@ func (q *queue) set(p *cluster.Pod, now time.Time) {
 	e := q.byUID[p.UID]
 	closed := isClosed(p)
 	if e == nil {
-		e = &pending{pod: p, since: now, index: -1, asks: q.asks(p.Pod)}
+		e = &pending{pod: p, since: now, index: -1, resize: p.Spec.NodeName != ""}
+		e.asks = !e.resize && q.asks(p.Pod)
 		q.byUID[p.UID] = e
 		for _, c := range p.Claims {
 			if q.byClaim[c] == nil {
@@ -118,7 +120,7 @@ func (q *queue) set(p *cluster.Pod, now time.Time) {
 	changed := e.pod.Generation != p.Generation || !maps.Equal(e.pod.Labels, p.Labels) || !resourceclaim.PodStatusEqual(e.pod.Status.ResourceClaimStatuses, p.Status.ResourceClaimStatuses)
 	if e.at == ready || e.at == backing {
 		q.unput(e)
-		q.counts[e.at]--
+		q.count(e, -1)
 		at := e.at
 		e.pod, e.at = p, nowhere
 		q.put(e, at)
@@ -156,7 +158,7 @@ func (q *queue) remove(uid types.UID) {
 	}
 	shape := e.shape
 	q.unput(e)
-	q.counts[e.at]--
+	q.count(e, -1)
 	delete(q.byUID, uid)
 	for _, c := range e.pod.Claims {
 		if delete(q.byClaim[c], uid); len(q.byClaim[c]) == 0 {
@@ -167,14 +169,21 @@ func (q *queue) remove(uid types.UID) {
 	q.follow(shape, uid, time.Time{})
 }
 
+// count leaves out resizes, because the metrics and alerts would report their running pods as pending.
+func (q *queue) count(e *pending, by int) {
+	if !e.resize {
+		q.counts[e.at] += by
+	}
+}
+
 // put moves a pod to where it is to be.
 func (q *queue) put(e *pending, at where) {
 	if e.at != nowhere {
 		q.unput(e)
-		q.counts[e.at]--
+		q.count(e, -1)
 	}
 	e.at = at
-	q.counts[at]++
+	q.count(e, 1)
 	switch at {
 	case ready:
 		heap.Push(q.readyHeap(e.asks), e)

@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/kube/listen"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
+	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
 
@@ -161,6 +162,9 @@ func (s *Scheduler) setNode(old, n *corev1.Node) {
 		if !slices.Equal(old.Status.DeclaredFeatures, n.Status.DeclaredFeatures) {
 			ev |= plugin.NodeFeatures
 		}
+		if engine.ResizePreemptionDisabled(old) != engine.ResizePreemptionDisabled(n) {
+			ev |= plugin.ResizeChanged
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,6 +229,9 @@ func (s *Scheduler) takePod(p, old *podtable.Row) {
 		s.forgetPod(p)
 	case p.NodeName != "":
 		s.takePlaced(p, old)
+		if s.cfg.Profiles.Gates.ResizePreemption {
+			s.syncResize(p, old)
+		}
 	case p.DeletionTimestamp != nil || s.profiles[p.Template.Spec.SchedulerName] == nil:
 		s.forgetPending(p)
 	case !s.cluster.Counted(p.UID): // else it is assumed, and being bound

@@ -45,6 +45,8 @@ type Profile struct {
 	Percentage int
 	// Preempts says whether pods may take the place of others.
 	Preempts bool
+	// IgnoresResizes says that deferred resizes do not preempt, even if their feature gate is on.
+	IgnoresResizes bool
 	// CandidatesPercent and CandidatesLeast bound how many nodes are looked at for
 	// preemption.
 	CandidatesPercent, CandidatesLeast int

@@ -135,18 +135,23 @@ func (e *Engine) mayPreempt(p *cluster.Pod, prof *Profile) (ok bool, why string)
 // preempts no more pods.
 func (e *Engine) AwaitsVictims(p *cluster.Pod, prof *Profile) bool {
 	n := e.Get(e.NominatedOn(p.UID))
-	if n == nil {
+	if n == nil || !hasLeavingVictim(n, p) {
 		return false
 	}
+	s := e.prepare(p, prof)
+	defer e.release(s)
+	why := s.refused
+	if why == nil {
+		why = s.judge(n, p)
+	}
+	return why == nil || !why.Final
+}
+
+// hasLeavingVictim reports whether a preempted pod of lower priority than p is still terminating on the node.
+func hasLeavingVictim(n *cluster.Node, p *cluster.Pod) bool {
 	for q := range n.PodsBelow(int64(p.Priority)) {
 		if leaves(q) {
-			s := e.prepare(p, prof)
-			defer e.release(s)
-			why := s.refused
-			if why == nil {
-				why = s.judge(n, p)
-			}
-			return why == nil || !why.Final
+			return true
 		}
 	}
 	return false

@@ -10,6 +10,8 @@ type Gates struct {
 	OptionalNodeOperations bool
 	// NodeAllocatableResources counts the CPU, memory and other node resources that devices take.
 	NodeAllocatableResources bool
+	// ResizePreemption lets a pod whose in-place resize is deferred preempt pods on its node.
+	ResizePreemption bool
 }
 
 // ReadGates calls enabled once with the Kubernetes name of each gate.
@@ -18,5 +20,6 @@ func ReadGates(enabled func(featuregate.Feature) bool) Gates {
 		ListTypeAttributes:       enabled("DRAListTypeAttributes"),
 		OptionalNodeOperations:   enabled("DRAOptionalNodeOperations"),
 		NodeAllocatableResources: enabled("DRANodeAllocatableResources"),
+		ResizePreemption:         enabled("InPlacePodVerticalScalingSchedulerPreemption"),
 	}
 }

@@ -38,6 +38,7 @@ const (
 	NamespaceLabels                   // a namespace came, or its labels changed
 	ClaimsChanged                     // a resource claim, slice or device class came, changed or went
 	NodeFeatures                      // a node declares other features
+	ResizeChanged                     // a deferred resize on a node ended, or the node's policy for resize preemption changed
 	AnyEvent        Event = ^Event(0)
 )
 

@@ -159,7 +159,7 @@ func one(p *configv1.KubeSchedulerProfile, c *configv1.KubeSchedulerConfiguratio
 	if err != nil {
 		return nil, fmt.Errorf("pluginConfig of %s: %w", defaultPreemption, err)
 	}
-	out.Preempts = sel.preempts
+	out.Preempts, out.IgnoresResizes = sel.preempts, !sel.filter[deferredResizes]
 	out.CandidatesPercent, out.CandidatesLeast = int(*pre.MinCandidateNodesPercentage), int(*pre.MinCandidateNodesAbsolute)
 	return out, nil
 }

@@ -36,6 +36,7 @@ const (
 	schedulingGates   = "SchedulingGates"
 	defaultBinder     = "DefaultBinder"
 	defaultPreemption = "DefaultPreemption"
+	deferredResizes   = "DeferredPodScheduling"
 )
 
 // parts are what a plugin is made of; nil for what it is not.
@@ -57,7 +58,7 @@ type known struct {
 var order = []string{
 	schedulingGates, prioritySort, "NodeName", "NodeUnschedulable", "TaintToleration", "NodeAffinity", "NodePorts", "NodeResourcesFit",
 	"VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "VolumeZone", "PodTopologySpread", "InterPodAffinity", "DynamicResources", defaultPreemption,
-	"NodeResourcesBalancedAllocation", "ImageLocality", defaultBinder, "NodeDeclaredFeatures", "TopologyDistance", "Packing",
+	"NodeResourcesBalancedAllocation", "ImageLocality", defaultBinder, "NodeDeclaredFeatures", deferredResizes, "TopologyDistance", "Packing",
 }
 
 // TopologyDistanceArgs are the arguments of TopologyDistance.
@@ -92,6 +93,7 @@ var registry = map[string]known{
 	schedulingGates: {make: plain(parts{})},
 	prioritySort:    {make: plain(parts{})},
 	defaultBinder:   {make: plain(parts{})},
+	deferredResizes: {make: plain(parts{})},
 	defaultPreemption: {make: func(args []byte) (parts, error) {
 		_, err := preemptionArgs(args)
 		return parts{}, err
