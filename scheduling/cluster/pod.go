@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"strings"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/version"
@@ -43,11 +45,16 @@ type HostPort struct {
 	Port     int32
 }
 
-const anyIP = "0.0.0.0"
+const anyIP, anyIPv6 = "0.0.0.0", "::"
 
 // Conflicts says whether both cannot be taken on one host.
 func (p HostPort) Conflicts(o HostPort) bool {
-	return p.Port == o.Port && p.Protocol == o.Protocol && (p.IP == o.IP || p.IP == anyIP || o.IP == anyIP)
+	return p.Port == o.Port && p.Protocol == o.Protocol && (covers(p.IP, o.IP) || covers(o.IP, p.IP))
+}
+
+// covers is stricter than kube-scheduler for "::", which would receive the traffic of any other IPv6 address.
+func covers(ip, other string) bool {
+	return ip == other || ip == anyIP || ip == anyIPv6 && strings.Contains(other, ":")
 }
 
 // NewPod works out what the scheduler needs. p is not copied and must not change.
@@ -64,11 +71,11 @@ func NewPod(p *corev1.Pod) *Pod {
 	for i := range p.Spec.InitContainers {
 		// An init container that has ended holds no port; a sidecar does not end.
 		if c := &p.Spec.InitContainers[i]; c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
-			q.Ports = appendPorts(q.Ports, c)
+			q.Ports = appendPorts(q.Ports, c, p.Spec.HostNetwork)
 		}
 	}
 	for i := range p.Spec.Containers {
-		q.Ports = appendPorts(q.Ports, &p.Spec.Containers[i])
+		q.Ports = appendPorts(q.Ports, &p.Spec.Containers[i], p.Spec.HostNetwork)
 	}
 	return q
 }
@@ -88,7 +95,7 @@ func featuresOf(p *corev1.Pod) []string {
 	return out
 }
 
-func appendPorts(to []HostPort, c *corev1.Container) []HostPort {
+func appendPorts(to []HostPort, c *corev1.Container, hostNetwork bool) []HostPort {
 	for _, port := range c.Ports {
 		if port.HostPort <= 0 {
 			continue
@@ -97,7 +104,7 @@ func appendPorts(to []HostPort, c *corev1.Container) []HostPort {
 		if h.Protocol == "" {
 			h.Protocol = corev1.ProtocolTCP
 		}
-		if h.IP == "" || h.IP == "::" {
+		if h.IP == "" || h.IP == anyIPv6 && hostNetwork { // A socket on "::" usually takes the IPv4 port too.
 			h.IP = anyIP
 		}
 		to = append(to, h)
