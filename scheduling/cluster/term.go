@@ -56,10 +56,12 @@ func parseTerm(owner *corev1.Pod, t *corev1.PodAffinityTerm, weight int32) (Term
 	if err != nil {
 		return Term{}, fmt.Errorf("label selector of an affinity term: %w", err)
 	}
-	// The API server merges these into the selector when the pod is made; one made
-	// without it (an older version, a test) still means them.
-	if sel, err = mergeLabelKeys(sel, t.LabelSelector, owner.Labels, t.MatchLabelKeys, t.MismatchLabelKeys); err != nil {
-		return Term{}, err
+	// The API server merges these keys into the selector when it creates the pod, and labels that are added later do not
+	// count. Only a pod that it has not created, such as a simulated one, still needs the merge.
+	if owner.CreationTimestamp.IsZero() {
+		if sel, err = mergeLabelKeys(sel, t.LabelSelector, owner.Labels, t.MatchLabelKeys, t.MismatchLabelKeys); err != nil {
+			return Term{}, err
+		}
 	}
 	x := Term{TopologyKey: t.TopologyKey, Weight: int64(weight), namespaces: t.Namespaces, selector: sel}
 	if t.NamespaceSelector != nil {

@@ -336,3 +336,15 @@ func TestPreempt_SearchesUntilNoBudgetIsViolated(t *testing.T) {
 		t.Errorf("got victims on %s, want those on n77", v.Node.Name)
 	}
 }
+
+// The guard pod had no version label when it was created, so the API server left its selector unchanged.
+func TestAntiAffinity_LabelAddedLaterDoesNotNarrowSelector(t *testing.T) {
+	guard := Pod("guard", "", "", On("a"), antiAffine("web"), Labels(map[string]string{"version": "1"}))
+	guard.CreationTimestamp = metav1.Unix(1, 0)
+	guard.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].MatchLabelKeys = []string{"version"}
+	e := engine.New(Cluster([]*corev1.Node{Node("a", "1", "1Gi"), Node("b", "1", "1Gi")}, guard), &Objects{})
+	p := Pod("p", "", "", Labels(map[string]string{"app": "web", "version": "2"}))
+	if got := verdict(t, e, cluster.NewPod(p), profile.Default().Profiles[0]); got != "b" {
+		t.Errorf("got %q, want only node b", got)
+	}
+}
