@@ -348,3 +348,20 @@ func TestAntiAffinity_LabelAddedLaterDoesNotNarrowSelector(t *testing.T) {
 		t.Errorf("got %q, want only node b", got)
 	}
 }
+
+func TestPreempt_SkewCausedByNominatedPod(t *testing.T) {
+	web, urgent := Labels(map[string]string{"app": "web"}), func(p *corev1.Pod) { p.Spec.Priority = new(int32(10)) }
+	nodes := []*corev1.Node{Node("a", "4", "4Gi"), Node("b", "4", "4Gi", taint("x", corev1.TaintEffectNoSchedule))}
+	e, prof := engine.New(Cluster(nodes, Pod("low", "1", "", On("a"), web)), &Objects{}), profile.Default().Profiles[0]
+	e.Nominate(cluster.NewPod(Pod("nominated", "1", "", web, urgent)), "a")
+	p := cluster.NewPod(Pod("p", "1", "", web, urgent, spread(2, corev1.LabelHostname, "web")))
+	for attempt := range 3 { // Later attempts use a kept shape.
+		refusal := e.Decide(p, prof).Refusal
+		if refusal == nil {
+			t.Fatalf("attempt %d: got a node, want a refusal", attempt)
+		}
+		if v := e.Preempt(p, prof, refusal); v == nil || len(v.Pods) != 1 || v.Pods[0].Name != "low" {
+			t.Fatalf("attempt %d: got the victims %+v, want the pod low", attempt, v)
+		}
+	}
+}

@@ -196,6 +196,9 @@ func (s *shape) preempt(p *cluster.Pod, helpless map[string]int) {
 			continue
 		}
 		why := s.verdict(n, verdicts)
+		if why == nil && len(n.Nominated) > 0 { // The verdict of the node's group does not count nominated pods.
+			why = s.judge(n, p)
+		}
 		switch {
 		case why == nil:
 			continue
