@@ -23,7 +23,6 @@ func unsupportedFields(pod *v1.Pod) []string {
 	addIf(len(spec.EvictionResponders) > 0, "evictionResponders")
 	for i := range spec.Volumes {
 		v := &spec.Volumes[i]
-		addIf(v.EmptyDir != nil && v.EmptyDir.Mode != nil, "emptyDir.mode")
 		addIf(setsFileOwner(v), "user and defaultUser of files in volumes")
 	}
 	for _, c := range pods.Containers(pod) {

@@ -83,6 +83,9 @@ func (k Kind) setUp(v *kind.Volume) error {
 	if !fresh {
 		return nil
 	}
+	if src.Mode != nil {
+		mode = fileMode(*src.Mode)
+	}
 	if err := os.Chmod(dir, mode); err != nil { // the umask has reduced the mode of mkdir
 		return err
 	}
@@ -90,7 +93,16 @@ func (k Kind) setUp(v *kind.Volume) error {
 		if err := os.Chown(dir, -1, int(*g)); err != nil {
 			return err
 		}
-		return os.Chmod(dir, mode|fs.ModeSetgid)
+		return os.Chmod(dir, mode|0o770|fs.ModeSetgid) // As in kubelet, fsGroup widens the requested mode.
 	}
 	return nil
+}
+
+// fileMode converts the API's mode, in which 0o1000 is the sticky bit.
+func fileMode(bits int32) fs.FileMode {
+	mode := fs.FileMode(bits).Perm()
+	if bits&0o1000 != 0 {
+		mode |= fs.ModeSticky
+	}
+	return mode
 }
