@@ -21,10 +21,6 @@ func unsupportedFields(pod *v1.Pod) []string {
 	spec := &pod.Spec
 	addIf(spec.SchedulingGroup != nil, "schedulingGroup")
 	addIf(len(spec.EvictionResponders) > 0, "evictionResponders")
-	for i := range spec.Volumes {
-		v := &spec.Volumes[i]
-		addIf(setsFileOwner(v), "user and defaultUser of files in volumes")
-	}
 	for _, c := range pods.Containers(pod) {
 		for _, p := range []*v1.Probe{c.LivenessProbe, c.ReadinessProbe, c.StartupProbe} {
 			if p != nil {
@@ -40,31 +36,6 @@ func unsupportedFields(pod *v1.Pod) []string {
 		}
 	}
 	return out
-}
-
-// setsFileOwner reports whether the volume specifies an owner for its files.
-func setsFileOwner(v *v1.Volume) bool {
-	items := func(l []v1.KeyToPath) bool {
-		return slices.ContainsFunc(l, func(k v1.KeyToPath) bool { return k.User != nil })
-	}
-	downwardItems := func(l []v1.DownwardAPIVolumeFile) bool {
-		return slices.ContainsFunc(l, func(f v1.DownwardAPIVolumeFile) bool { return f.User != nil })
-	}
-	switch {
-	case v.Secret != nil:
-		return v.Secret.DefaultUser != nil || items(v.Secret.Items)
-	case v.ConfigMap != nil:
-		return v.ConfigMap.DefaultUser != nil || items(v.ConfigMap.Items)
-	case v.DownwardAPI != nil:
-		return v.DownwardAPI.DefaultUser != nil || downwardItems(v.DownwardAPI.Items)
-	case v.Projected != nil:
-		return v.Projected.DefaultUser != nil || slices.ContainsFunc(v.Projected.Sources, func(s v1.VolumeProjection) bool {
-			return s.Secret != nil && items(s.Secret.Items) || s.ConfigMap != nil && items(s.ConfigMap.Items) || s.DownwardAPI != nil && downwardItems(s.DownwardAPI.Items) ||
-				s.ServiceAccountToken != nil && s.ServiceAccountToken.User != nil || s.ClusterTrustBundle != nil && s.ClusterTrustBundle.User != nil ||
-				s.PodCertificate != nil && s.PodCertificate.User != nil
-		})
-	}
-	return false
 }
 
 // IgnoredSettings describes the fields and annotations of the pod that have no effect on this node. Running the pod

@@ -71,11 +71,8 @@ func TestRefuse_UsesKubeletReasons(t *testing.T) {
 		"mount options": {func(_ *v1.PodSpec, c *v1.Container) {
 			c.VolumeMounts = []v1.VolumeMount{{BindMountOptions: []string{"noexec"}}}
 		}, Host{}, "PodFeatureUnsupported"},
-		"scheduling group":             {func(p *v1.PodSpec, _ *v1.Container) { p.SchedulingGroup = &v1.PodSchedulingGroup{} }, Host{}, "PodFeatureUnsupported schedulingGroup"},
-		"Secret with defaultUser":      {volume(v1.VolumeSource{Secret: &v1.SecretVolumeSource{DefaultUser: ptr(int64(1))}}), Host{}, "PodFeatureUnsupported user and defaultUser"},
-		"ConfigMap item with user":     {volume(v1.VolumeSource{ConfigMap: &v1.ConfigMapVolumeSource{Items: []v1.KeyToPath{{User: ptr(int64(1))}}}}), Host{}, "PodFeatureUnsupported user"},
-		"projected token with user":    {volume(v1.VolumeSource{Projected: &v1.ProjectedVolumeSource{Sources: []v1.VolumeProjection{{}, {ServiceAccountToken: &v1.ServiceAccountTokenProjection{User: ptr(int64(1))}}}}}), Host{}, "PodFeatureUnsupported user"},
-		"an ordinary projected volume": {volume(v1.VolumeSource{Projected: &v1.ProjectedVolumeSource{Sources: []v1.VolumeProjection{{ServiceAccountToken: &v1.ServiceAccountTokenProjection{}}}}}), Host{}, ""},
+		"scheduling group":          {func(p *v1.PodSpec, _ *v1.Container) { p.SchedulingGroup = &v1.PodSchedulingGroup{} }, Host{}, "PodFeatureUnsupported schedulingGroup"},
+		"projected token with user": {volume(v1.VolumeSource{Projected: &v1.ProjectedVolumeSource{Sources: []v1.VolumeProjection{{}, {ServiceAccountToken: &v1.ServiceAccountTokenProjection{User: ptr(int64(1))}}}}}), Host{}, ""},
 	} {
 		h := c.host
 		if h.GroupsPolicy == nil {

@@ -34,13 +34,13 @@ func (p *builder) certificate(volume string, index int, s *v1.PodCertificateProj
 		return err
 	}
 	if s.CredentialBundlePath != "" {
-		p.out[s.CredentialBundlePath] = p.private(append(append([]byte{}, c.key...), c.chain...))
+		p.out[s.CredentialBundlePath] = p.private(append(append([]byte{}, c.key...), c.chain...), s.User)
 	}
 	if s.KeyPath != "" {
-		p.out[s.KeyPath] = p.private(c.key)
+		p.out[s.KeyPath] = p.private(c.key, s.User)
 	}
 	if s.CertificateChainPath != "" {
-		p.out[s.CertificateChainPath] = p.private(c.chain)
+		p.out[s.CertificateChainPath] = p.private(c.chain, s.User)
 	}
 	return nil
 }

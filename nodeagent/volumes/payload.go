@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,17 +33,17 @@ func (m *Manager) payload(ctx context.Context, pod *v1.Pod, v *v1.Volume) (map[s
 	switch {
 	case v.ConfigMap != nil:
 		s := v.ConfigMap
-		p.mode = modeOf(s.DefaultMode)
+		p.mode, p.user = modeOf(s.DefaultMode), s.DefaultUser
 		err = p.configMap(s.Name, s.Items, s.Optional)
 	case v.Secret != nil:
 		s := v.Secret
-		p.mode = modeOf(s.DefaultMode)
+		p.mode, p.user = modeOf(s.DefaultMode), s.DefaultUser
 		err = p.secret(s.SecretName, s.Items, s.Optional)
 	case v.DownwardAPI != nil:
-		p.mode = modeOf(v.DownwardAPI.DefaultMode)
+		p.mode, p.user = modeOf(v.DownwardAPI.DefaultMode), v.DownwardAPI.DefaultUser
 		err = p.downward(v.DownwardAPI.Items)
 	case v.Projected != nil:
-		p.mode = modeOf(v.Projected.DefaultMode)
+		p.mode, p.user = modeOf(v.Projected.DefaultMode), v.Projected.DefaultUser
 		for i := range v.Projected.Sources {
 			if err = p.source(v.Name, i, &v.Projected.Sources[i]); err != nil {
 				break
@@ -58,7 +59,8 @@ type builder struct {
 	pod   *v1.Pod
 	facts env.Facts
 	mode  os.FileMode
-	made  bool // the volume has content
+	user  *int64 // the volume's defaultUser
+	made  bool   // the volume has content
 	out   map[string]file
 }
 
@@ -125,7 +127,7 @@ func absent(err error, optional *bool, kind, name string) error {
 func (p *builder) keys(data map[string][]byte, items []v1.KeyToPath, optional *bool, kind, name string) error {
 	if len(items) == 0 {
 		for k, v := range data {
-			p.out[k] = file{data: v, mode: p.mode}
+			p.out[k] = file{data: v, mode: p.mode, owner: p.user}
 		}
 		return nil
 	}
@@ -141,7 +143,7 @@ func (p *builder) keys(data map[string][]byte, items []v1.KeyToPath, optional *b
 		if it.Mode != nil {
 			mode = modeOf(it.Mode)
 		}
-		p.out[it.Path] = file{data: v, mode: mode}
+		p.out[it.Path] = file{data: v, mode: mode, owner: cmp.Or(it.User, p.user)}
 	}
 	return nil
 }
@@ -163,7 +165,7 @@ func (p *builder) downward(items []v1.DownwardAPIVolumeFile) error {
 		if err != nil {
 			return definiteError{err}
 		}
-		p.out[it.Path] = file{data: []byte(v), mode: mode}
+		p.out[it.Path] = file{data: []byte(v), mode: mode, owner: cmp.Or(it.User, p.user)}
 	}
 	return nil
 }
@@ -183,14 +185,14 @@ func (p *builder) token(s *v1.ServiceAccountTokenProjection) error {
 	if err != nil {
 		return err
 	}
-	p.out[s.Path] = p.private([]byte(tok.Token))
+	p.out[s.Path] = p.private([]byte(tok.Token), s.User)
 	return nil
 }
 
 // private is a file readable by whoever runs in the pod, and where that is known,
-// by nobody else.
-func (p *builder) private(data []byte) file {
-	f := file{data: data, mode: p.mode, owner: commonUser(p.pod)}
+// by nobody else. user is the owner that the source names, or nil.
+func (p *builder) private(data []byte, user *int64) file {
+	f := file{data: data, mode: p.mode, owner: cmp.Or(user, p.user, commonUser(p.pod))}
 	if f.owner != nil || fsGroup(p.pod) != nil {
 		f.mode = 0o600
 	}

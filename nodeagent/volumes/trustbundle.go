@@ -52,7 +52,11 @@ func (p *builder) trustBundle(s *v1.ClusterTrustBundleProjection) error {
 	if len(bundles) == 0 && (s.Optional == nil || !*s.Optional) {
 		return definite("%s not found", what)
 	}
-	p.out[s.Path] = file{data: anchors(bundles), mode: p.mode}
+	f := file{data: anchors(bundles), mode: p.mode}
+	if s.User != nil || p.user != nil { // As in kubelet, only the owner can then read it.
+		f = p.private(f.data, s.User)
+	}
+	p.out[s.Path] = f
 	return nil
 }
 
