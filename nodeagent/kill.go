@@ -122,12 +122,12 @@ func (w *worker) hook(ctx context.Context, pod *v1.Pod, c *v1.Container, h *v1.L
 		if err != nil {
 			return err
 		}
-		resp, err := probes.Client(0).Do(req)
+		resp, err := probes.Client(h.HTTPGet, 0).Do(req)
 		if errors.Is(err, http.ErrSchemeMismatch) {
 			// Kubernetes once ignored the scheme of hooks, so manifests exist that name HTTPS for a plain server.
 			req.URL.Scheme = "http"
 			req.Header.Del("Authorization")
-			if resp, err = probes.Client(0).Do(req); err == nil {
+			if resp, err = probes.Client(h.HTTPGet, 0).Do(req); err == nil {
 				w.deps.events.pod(pod, v1.EventTypeWarning, "LifecycleHTTPFallback", "The hook's scheme is HTTPS, but "+req.URL.Host+" speaks HTTP; the request was repeated without TLS")
 			}
 		}

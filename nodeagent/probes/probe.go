@@ -17,6 +17,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -162,8 +163,14 @@ func HTTPRequest(ctx context.Context, h *v1.HTTPGetAction, c *v1.Container, podI
 
 // Client is an HTTP client for probes and hooks: no proxy, no certificate
 // checks (a pod's certificate is its own affair), no connection kept, and
-// redirects followed only on the same host.
-func Client(timeout time.Duration) *http.Client {
+// redirects followed only on the same host. It speaks the handler's protocol.
+func Client(h *v1.HTTPGetAction, timeout time.Duration) *http.Client {
+	var protocols *http.Protocols // nil selects HTTP/1.1
+	if h.Protocol != nil && *h.Protocol == v1.HTTPProtocolHTTP2 {
+		protocols = new(http.Protocols)
+		protocols.SetUnencryptedHTTP2(true)
+		protocols.SetHTTP2(true) // for a redirect to HTTPS
+	}
 	return &http.Client{
 		Timeout: timeout,
 		Transport: &http.Transport{
@@ -171,6 +178,7 @@ func Client(timeout time.Duration) *http.Client {
 			DisableKeepAlives:  true,
 			DisableCompression: true,
 			Proxy:              nil,
+			Protocols:          protocols,
 		},
 		CheckRedirect: func(req *http.Request, via []*http.Request) error {
 			if req.URL.Hostname() != via[0].URL.Hostname() {
@@ -189,7 +197,7 @@ func httpProbe(ctx context.Context, h *v1.HTTPGetAction, t Target, timeout time.
 	if err != nil {
 		return Unknown, err.Error()
 	}
-	resp, err := Client(timeout).Do(req)
+	resp, err := Client(h, timeout).Do(req)
 	if err != nil {
 		return Failure, err.Error()
 	}
@@ -210,7 +218,11 @@ func grpcProbe(ctx context.Context, g *v1.GRPCAction, ip string, timeout time.Du
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	addr := net.JoinHostPort(ip, strconv.Itoa(int(g.Port)))
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent("kube-probe/1.37"), grpc.WithNoProxy())
+	transport := insecure.NewCredentials()
+	if g.Mode != nil && *g.Mode == v1.GRPCProbeModeTLS {
+		transport = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}) // As with HTTPS, the certificate is not verified.
+	}
+	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(transport), grpc.WithUserAgent("kube-probe/1.37"), grpc.WithNoProxy())
 	if err != nil {
 		return Failure, err.Error()
 	}

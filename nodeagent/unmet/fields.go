@@ -2,7 +2,6 @@ package unmet
 
 import (
 	"fmt"
-	"slices"
 
 	v1 "k8s.io/api/core/v1"
 
@@ -13,27 +12,11 @@ import (
 // the pod's meaning. All are behind feature gates that are off unless controld.yaml enables them.
 func unsupportedFields(pod *v1.Pod) []string {
 	var out []string
-	addIf := func(set bool, field string) {
-		if set && !slices.Contains(out, field) {
-			out = append(out, field)
-		}
+	if pod.Spec.SchedulingGroup != nil {
+		out = append(out, "schedulingGroup")
 	}
-	spec := &pod.Spec
-	addIf(spec.SchedulingGroup != nil, "schedulingGroup")
-	addIf(len(spec.EvictionResponders) > 0, "evictionResponders")
-	for _, c := range pods.Containers(pod) {
-		for _, p := range []*v1.Probe{c.LivenessProbe, c.ReadinessProbe, c.StartupProbe} {
-			if p != nil {
-				addIf(p.HTTPGet != nil && p.HTTPGet.Protocol != nil, "httpGet.protocol")
-				addIf(p.GRPC != nil && p.GRPC.Mode != nil, "grpc.mode")
-			}
-		}
-		if c.Lifecycle == nil {
-			continue
-		}
-		for _, h := range []*v1.LifecycleHandler{c.Lifecycle.PostStart, c.Lifecycle.PreStop} {
-			addIf(h != nil && h.HTTPGet != nil && h.HTTPGet.Protocol != nil, "httpGet.protocol")
-		}
+	if len(pod.Spec.EvictionResponders) > 0 {
+		out = append(out, "evictionResponders")
 	}
 	return out
 }
