@@ -47,6 +47,8 @@ func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
 		w.limitPod(in)
 	case pods.Resize:
 		w.resize(ctx, in, a.Container)
+	case pods.ResizeVolume:
+		w.resizeVolume(in, a.Volume)
 	case pods.RunHooks:
 		for _, s := range a.Stops {
 			w.runHook(ctx, in, s)

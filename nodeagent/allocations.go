@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 	"sync"
 
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
@@ -33,10 +35,34 @@ type allocation struct {
 	Granted    map[string]v1.ResourceRequirements `json:"granted"`    // by container name; of the pod as a whole, by ""
 	Held       map[string]v1.ResourceRequirements `json:"held"`       // by container ID; of the pod as a whole, by ""
 
+	// Volumes has the memory-backed volumes that have a sizeLimit, by name.
+	Volumes map[string]volumeAllocation `json:"volumes,omitempty"`
+
 	// Judged is set where the noded that admitted the pod looked at all that the pod asks for.
 	Judged bool `json:"judged,omitempty"`
 
 	refused *refusedResize // what the pod asked for last
+}
+
+// volumeAllocation has the sizeLimit that a volume was granted and the one that was last applied, in bytes.
+type volumeAllocation struct {
+	Granted int64 `json:"granted"`
+	Held    int64 `json:"held"`
+}
+
+// grantVolumes grants the sizes in the pod's spec. A volume without an entry is mounted with that size.
+func (al *allocation) grantVolumes(pod *v1.Pod) {
+	for i := range pod.Spec.Volumes {
+		v := &pod.Spec.Volumes[i]
+		size := pods.MemoryVolumeSize(v)
+		if size <= 0 {
+			continue
+		}
+		if al.Volumes == nil {
+			al.Volumes = map[string]volumeAllocation{}
+		}
+		al.Volumes[v.Name] = volumeAllocation{Granted: size, Held: cmp.Or(al.Volumes[v.Name].Held, size)}
+	}
 }
 
 // refusedResize is why a pod was not granted what it asks for.
@@ -62,6 +88,7 @@ func (as *allocations) takeOver(pod *v1.Pod) bool {
 		err = json.Unmarshal(b, al)
 	}
 	if err == nil {
+		as.adoptVolumes(pod, al)
 		as.pods[pod.UID] = al
 		return true
 	}
@@ -81,8 +108,21 @@ func (as *allocations) takeOver(pod *v1.Pod) bool {
 			}
 		}
 	}
+	as.adoptVolumes(pod, al)
 	as.pods[pod.UID] = al
 	return true
+}
+
+// adoptVolumes records the sizes of a pod's volumes if the allocation lacks them. It saves them at once, because the
+// pod may be resized while noded is down.
+func (as *allocations) adoptVolumes(pod *v1.Pod, al *allocation) {
+	if al.Volumes != nil {
+		return
+	}
+	al.grantVolumes(pod)
+	if al.Volumes != nil {
+		as.save(pod.UID, al)
+	}
 }
 
 func containerID(s v1.ContainerStatus) string {
@@ -112,6 +152,7 @@ func (as *allocations) grant(pod *v1.Pod) {
 		as.pods[pod.UID] = al
 	}
 	al.Generation, al.Granted, al.refused = pod.Generation, resourcesOf(pod), nil
+	al.grantVolumes(pod)
 	as.save(pod.UID, al)
 }
 
@@ -142,6 +183,16 @@ func (as *allocations) hold(uid types.UID, id string, r v1.ResourceRequirements)
 	defer as.mu.Unlock()
 	if al := as.pods[uid]; al != nil {
 		al.Held[id] = r
+		as.save(uid, al)
+	}
+}
+
+// holdVolume records the sizeLimit in bytes that was applied to a memory-backed volume.
+func (as *allocations) holdVolume(uid types.UID, name string, size int64) {
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	if al := as.pods[uid]; al != nil && al.Volumes != nil {
+		al.Volumes[name] = volumeAllocation{Granted: al.Volumes[name].Granted, Held: size}
 		as.save(uid, al)
 	}
 }
@@ -206,6 +257,14 @@ func (as *allocations) of(pod *v1.Pod) (granted *v1.Pod, r status.Resize, decide
 		granted = own(granted, pod)
 		granted.Spec.Resources = have
 	}
+	for i := range pod.Spec.Volumes {
+		v := &pod.Spec.Volumes[i]
+		have, known := al.Volumes[v.Name]
+		if size := pods.MemoryVolumeSize(v); known && size > 0 && size != have.Granted {
+			granted = own(granted, pod)
+			granted.Spec.Volumes[i].EmptyDir.SizeLimit = resource.NewQuantity(have.Granted, resource.BinarySI)
+		}
+	}
 	if granted == pod {
 		return pod, r, true
 	}
@@ -246,6 +305,12 @@ func (as *allocations) held(pod *v1.Pod, seen *pods.Observed) {
 		al.Held[""] = *pod.Spec.Resources
 	}
 	seen.Resources = ofPod(al.Held)
+	if len(al.Volumes) > 0 {
+		seen.VolumeSizes = make(map[string]int64, len(al.Volumes))
+		for name, v := range al.Volumes {
+			seen.VolumeSizes[name] = v.Held
+		}
+	}
 	for i := range seen.Containers {
 		c := &seen.Containers[i]
 		if _, ok := al.Held[c.ID]; !ok {

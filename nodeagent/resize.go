@@ -212,6 +212,19 @@ func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 	w.accepted(pods.Resize, name)
 }
 
+// resizeVolume gives a memory-backed volume the size that it was granted.
+func (w *worker) resizeVolume(in pods.Input, name string) {
+	volumes := in.Pod.Spec.Volumes
+	volume := &volumes[slices.IndexFunc(volumes, func(v v1.Volume) bool { return v.Name == name })]
+	if err := w.deps.volumes.ResizeMemoryVolume(in.Pod, volume); err != nil {
+		w.refused(in, pods.ResizeVolume, pods.VolumeKey(name), fmt.Errorf("volume %s: %w", name, err))
+		return
+	}
+	w.log.Info("volume resized", "volume", name)
+	w.deps.allocations.holdVolume(w.ref.UID, name, pods.MemoryVolumeSize(volume))
+	w.accepted(pods.ResizeVolume, pods.VolumeKey(name))
+}
+
 // room says whether a container uses less memory than its new limit. The
 // kernel would take the rest by killing it.
 func (w *worker) room(ctx context.Context, c *pods.Container, want v1.ResourceRequirements) error {
@@ -255,6 +268,7 @@ func (w *worker) regranted() {
 		clear(w.known.Refusals)
 		delete(w.failures, pods.LimitPod)
 		delete(w.failures, pods.Resize)
+		delete(w.failures, pods.ResizeVolume)
 		w.refreshed = time.Time{} // the downward API shows them
 	})
 	w.poke()
@@ -275,6 +289,9 @@ func resizing(in pods.Input, r status.Resize) status.Resize {
 	if in.Pod != nil {
 		for _, c := range in.Resizing(in.Pod) {
 			late(c.Spec.Name)
+		}
+		for _, v := range in.ResizingVolumes(in.Pod) {
+			late(pods.VolumeKey(v.Name))
 		}
 	}
 	r.Error = strings.Join(errs, "; ")

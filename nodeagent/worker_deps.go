@@ -83,6 +83,7 @@ type podVolumes interface {
 	MountRestrictions(*v1.Pod, *v1.Container) map[string][]string
 	SupplementalGroups(pod *v1.Pod, groups []int64) []int64
 	UnmountStorage(context.Context, types.UID) error
+	ResizeMemoryVolume(*v1.Pod, *v1.Volume) error
 }
 
 // podImages is the subset of imageManager that a worker uses.

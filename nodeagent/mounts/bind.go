@@ -100,6 +100,30 @@ func Memory(dir string, size int64) error {
 	return nil
 }
 
+// ResizeMemory changes the size in bytes of a tmpfs that Memory has mounted. It does nothing if dir is not a mount point.
+func ResizeMemory(dir string, size int64) error {
+	mounted, err := IsLocal(dir)
+	if err != nil || !mounted {
+		return err
+	}
+	// Some kernels refuse a remount whose noswap option differs from that of the mount.
+	opts := "size=" + strconv.FormatInt(size, 10)
+	err = unix.Mount("", dir, "", unix.MS_REMOUNT, opts+",noswap")
+	if errors.Is(err, unix.EINVAL) {
+		err = unix.Mount("", dir, "", unix.MS_REMOUNT, opts)
+	}
+	if err == nil {
+		return nil
+	}
+	var st unix.Statfs_t
+	if unix.Statfs(dir, &st) == nil {
+		if used := int64(st.Blocks-st.Bfree) * st.Bsize; used > size {
+			return fmt.Errorf("cannot set its size (%d) below current usage (%d): delete files from it, or choose a larger size", size, used)
+		}
+	}
+	return fmt.Errorf("resize the tmpfs on %s: %w", dir, err)
+}
+
 // ReadOnly reports whether dir is on a read-only mount.
 func ReadOnly(dir string) bool {
 	var st unix.Statfs_t

@@ -11,8 +11,17 @@ import (
 // DeclaredFeatures returns the sorted features that a node must declare before the API server and the scheduler let
 // pods use them. Resizing regular containers needs no declaration. TripodNodeReport signals to other nodes that this
 // noded keeps its load balancer report up to date (api/pool).
+//
+// ExtendWebSocketsToKubelet is left out on purpose. controld translates WebSockets itself, so that it can report a
+// stream that breaks (controlplane/apiserver/internal/nodestream).
 func DeclaredFeatures() []string {
-	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits", "TripodNodeReport"}
+	return []string{
+		"InPlacePodLevelResourcesVerticalScaling",
+		"InPlacePodVerticalScalingInitContainers",
+		"InPlacePodVerticalScalingMemoryBackedVolumes",
+		"RestartAllContainersOnContainerExits",
+		"TripodNodeReport",
+	}
 }
 
 // setRuntimeFeatures copies the runtime's features and handlers into the node status.

@@ -121,7 +121,13 @@ func testRegistersAndTells(t *testing.T) {
 	if len(n.Status.Addresses) != 3 || n.Status.NodeInfo.ContainerRuntimeVersion != "containerd://1.6.20" || n.Status.NodeInfo.KernelVersion == "" || n.Status.DaemonEndpoints.KubeletEndpoint.Port != 10250 {
 		t.Errorf("status %+v", n.Status)
 	}
-	if !slices.Equal(n.Status.DeclaredFeatures, []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits", "TripodNodeReport"}) {
+	if !slices.Equal(n.Status.DeclaredFeatures, []string{
+		"InPlacePodLevelResourcesVerticalScaling",
+		"InPlacePodVerticalScalingInitContainers",
+		"InPlacePodVerticalScalingMemoryBackedVolumes",
+		"RestartAllContainersOnContainerExits",
+		"TripodNodeReport",
+	}) {
 		t.Errorf("declared features %v", n.Status.DeclaredFeatures)
 	}
 	if len(n.Status.Images) != 2 || n.Status.Images[0].Names[0] != "big:1" {

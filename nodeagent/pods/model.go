@@ -83,6 +83,8 @@ type Observed struct {
 	// Resources are those of the pod as a whole that its cgroup was given last;
 	// nil if it has none.
 	Resources *v1.ResourceRequirements
+	// VolumeSizes has the sizeLimit in bytes that each memory-backed volume was given last, by name.
+	VolumeSizes map[string]int64
 }
 
 // Newest returns the newest instance of a container, in any sandbox.
@@ -185,7 +187,7 @@ type Input struct {
 	Ending        time.Time        // since when a pod that nobody stops is Done; zero: since now
 	Restarting    map[string]bool  // by container ID: stopped to be started again, however it ended
 	LimitsChanged bool             // the pod's cgroup has other limits than it shall have
-	Refusals      map[string]Hold  // of changed resources, by container name; of the pod's cgroup, by ""
+	Refusals      map[string]Hold  // of changed resources, by container name; of the pod's cgroup, by ""; of a volume, by VolumeKey
 	Holds         map[string]Hold  // by container name
 	Crashes       map[string]Crash // by container name
 	Probes        map[string]Probe // by container ID
@@ -206,6 +208,7 @@ const (
 	StartContainer               // create and start Container in SandboxID, with Attempt
 	LimitPod                     // set the limits of the pod's cgroup
 	Resize                       // give Container, which runs, its resources
+	ResizeVolume                 // give Volume, which is memory-backed, its size
 	RunHooks                     // the preStop hooks of those in Stops, aside and at the same time
 	StopContainers               // those in Stops, at the same time
 	StopSandbox                  // SandboxID
@@ -217,7 +220,7 @@ const (
 )
 
 func (k Kind) String() string {
-	return [...]string{"wait", "prepare", "create sandbox", "pull image", "start container", "limit pod", "resize container", "run hooks", "stop containers", "stop sandbox",
+	return [...]string{"wait", "prepare", "create sandbox", "pull image", "start container", "limit pod", "resize container", "resize volume", "run hooks", "stop containers", "stop sandbox",
 		"remove containers", "remove sandbox", "clean up", "delete", "finish"}[k]
 }
 
@@ -235,6 +238,7 @@ type StopOne struct {
 type Action struct {
 	Kind      Kind
 	Container string
+	Volume    string
 	SandboxID string
 	Attempt   int
 	Crash     *Crash // to remember when StartContainer restarts

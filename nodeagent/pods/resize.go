@@ -125,6 +125,13 @@ func (m *machine) resize() (Action, bool) {
 		}
 		return true
 	}
+	// Files in memory count against the memory limits, so volumes shrink before those and grow after them.
+	volumes := in.ResizingVolumes(in.Pod)
+	for _, v := range volumes {
+		if v.Want < v.Have && due(VolumeKey(v.Name)) {
+			return Action{Kind: ResizeVolume, Volume: v.Name}, true
+		}
+	}
 	// The limits are wide enough for what runs and for what was granted: to set
 	// them first makes them grow before the containers and shrink after them.
 	if in.LimitsChanged && due("") {
@@ -136,8 +143,13 @@ func (m *machine) resize() (Action, bool) {
 			next = &r // what one gives back is there for the others
 		}
 	}
-	if next == nil {
-		return Action{}, false
+	if next != nil {
+		return Action{Kind: Resize, Container: next.Spec.Name}, true
 	}
-	return Action{Kind: Resize, Container: next.Spec.Name}, true
+	for _, v := range volumes {
+		if v.Want > v.Have && due(VolumeKey(v.Name)) {
+			return Action{Kind: ResizeVolume, Volume: v.Name}, true
+		}
+	}
+	return Action{}, false
 }

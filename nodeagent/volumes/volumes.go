@@ -63,6 +63,7 @@ type Manager struct {
 	images       Images
 	facts        func(*v1.Pod) env.Facts
 	kinds        []kind.Kind // of volumes that are not made here
+	emptyDirs    emptydir.Kind
 	tokens       *tokens.Source
 	certificates *certificates
 	operations   *prometheus.HistogramVec
@@ -79,8 +80,9 @@ func New(root string, client kubernetes.Interface, images Images, facts func(*v1
 	m := &Manager{root: root, client: client, images: images, facts: facts, log: log, tokens: tokens.New(client), certificates: newCertificates(client), operations: newOperationsHistogram()}
 	m.downgradeMarker = downgradeMarkerFile
 	owners := &podfiles.FSGroupApplier{Roots: []string{root}}
+	m.emptyDirs = emptydir.Kind{Allocatable: func(p *v1.Pod) v1.ResourceList { return m.facts(p).Allocatable }}
 	m.kinds = append([]kind.Kind{
-		emptydir.Kind{Allocatable: func(p *v1.Pod) v1.ResourceList { return m.facts(p).Allocatable }},
+		m.emptyDirs,
 		hostpath.Kind{},
 		device.Kind{Owners: owners, Client: client},
 		local.Kind{Owners: owners, Client: client},
@@ -232,6 +234,12 @@ func (m *Manager) Refresh(ctx context.Context, pod *v1.Pod) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// ResizeMemoryVolume gives a memory-backed emptyDir with a sizeLimit the size that a new mount would have. It does nothing
+// if the volume is not mounted.
+func (m *Manager) ResizeMemoryVolume(pod *v1.Pod, v *v1.Volume) error {
+	return mounts.ResizeMemory(m.volumeDir(pod.UID, v.Name), m.emptyDirs.MemorySize(pod, v.EmptyDir))
 }
 
 // Refreshable says whether the pod has volumes that Refresh would look at.

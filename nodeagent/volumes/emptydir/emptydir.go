@@ -45,6 +45,16 @@ func (k Kind) memoryLimit(pod *v1.Pod) int64 {
 	return size
 }
 
+// MemorySize returns the size in bytes of a memory-backed volume: the least of its sizeLimit, the pod's memory limit and
+// the node's allocatable memory. It returns 0 if none of them is known.
+func (k Kind) MemorySize(pod *v1.Pod, src *v1.EmptyDirVolumeSource) int64 {
+	size := k.memoryLimit(pod)
+	if l := src.SizeLimit; l != nil && l.Value() > 0 && (size == 0 || l.Value() < size) {
+		return l.Value()
+	}
+	return size
+}
+
 func (k Kind) setUp(v *kind.Volume) error {
 	dir, src := v.Dir, v.Source.EmptyDir
 	_, err := os.Stat(dir)
@@ -56,10 +66,7 @@ func (k Kind) setUp(v *kind.Volume) error {
 	switch {
 	case src.Medium == v1.StorageMediumMemory:
 		mode |= fs.ModeSticky // the kernel's default for tmpfs, which kubelet keeps
-		size := k.memoryLimit(v.Pod)
-		if l := src.SizeLimit; l != nil && l.Value() > 0 && (size == 0 || l.Value() < size) {
-			size = l.Value()
-		}
+		size := k.MemorySize(v.Pod, src)
 		mounted, err := mounts.Is(dir)
 		if err != nil {
 			return err
