@@ -2,7 +2,9 @@ package node
 
 import (
 	"cmp"
+	"crypto/mldsa"
 	"slices"
+	"sync"
 
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -15,14 +17,25 @@ import (
 // ExtendWebSocketsToKubelet is left out on purpose. controld translates WebSockets itself, so that it can report a
 // stream that breaks (controlplane/apiserver/internal/nodestream).
 func DeclaredFeatures() []string {
-	return []string{
+	features := []string{
 		"InPlacePodLevelResourcesVerticalScaling",
 		"InPlacePodVerticalScalingInitContainers",
 		"InPlacePodVerticalScalingMemoryBackedVolumes",
 		"RestartAllContainersOnContainerExits",
 		"TripodNodeReport",
 	}
+	if supportsMLDSA() {
+		features = append(features, "PodCertificateMLDSA")
+		slices.Sort(features)
+	}
+	return features
 }
+
+// supportsMLDSA reports whether this build can generate ML-DSA keys. Version 1.0.0 of Go's FIPS module cannot.
+var supportsMLDSA = sync.OnceValue(func() bool {
+	_, err := mldsa.GenerateKey(mldsa.MLDSA44())
+	return err == nil
+})
 
 // setRuntimeFeatures copies the runtime's features and handlers into the node status.
 func setRuntimeFeatures(st *runtimeapi.StatusResponse, s *v1.NodeStatus) {

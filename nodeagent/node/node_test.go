@@ -125,6 +125,7 @@ func testRegistersAndTells(t *testing.T) {
 		"InPlacePodLevelResourcesVerticalScaling",
 		"InPlacePodVerticalScalingInitContainers",
 		"InPlacePodVerticalScalingMemoryBackedVolumes",
+		"PodCertificateMLDSA",
 		"RestartAllContainersOnContainerExits",
 		"TripodNodeReport",
 	}) {

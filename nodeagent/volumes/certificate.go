@@ -6,6 +6,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
+	"crypto/mldsa"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
@@ -218,6 +219,12 @@ func newKey(kind string) (key, request []byte, err error) {
 		signer, err = ecdsa.GenerateKey(elliptic.P521(), rand.Reader)
 	case "ED25519":
 		_, signer, err = ed25519.GenerateKey(rand.Reader)
+	case "MLDSA44":
+		signer, err = mldsa.GenerateKey(mldsa.MLDSA44())
+	case "MLDSA65":
+		signer, err = mldsa.GenerateKey(mldsa.MLDSA65())
+	case "MLDSA87":
+		signer, err = mldsa.GenerateKey(mldsa.MLDSA87())
 	default:
 		return nil, nil, definite("pod certificate: key type %q is not known to this node", kind)
 	}

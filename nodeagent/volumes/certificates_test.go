@@ -249,7 +249,7 @@ func TestPodCertificateAsksAgainWhenTheRequestIsGone(t *testing.T) {
 }
 
 func TestKeyTypes(t *testing.T) {
-	for _, kind := range []string{"RSA3072", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"} {
+	for _, kind := range []string{"RSA3072", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519", "MLDSA44", "MLDSA65", "MLDSA87"} {
 		key, request, err := newKey(kind)
 		if err != nil {
 			t.Fatal(kind, err)
