@@ -95,9 +95,6 @@ func TestPrepare_RejectsUnusableClaim(t *testing.T) {
 			p.Status.ResourceClaimStatuses = []v1.PodResourceClaimStatus{{Name: "bad", ResourceClaimName: new("bad")}}
 		},
 		"DRA driver b is not registered": func(_ *v1.Pod, c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Driver = "b" },
-		"skipNodeOperations": func(_ *v1.Pod, c *resourceapi.ResourceClaim) {
-			c.Status.Allocation.Devices.Results[0].SkipNodeOperations = []resourceapi.SkipNodeOperation{resourceapi.SkipNodeOperationAll}
-		},
 	} {
 		p := podWithClaims("p", "good", "bad")
 		n.addClaim("good", []*v1.Pod{p}, "r a 1")

@@ -103,11 +103,6 @@ func (c *Claims) fetchReservedClaim(ctx context.Context, pod *v1.Pod, w podClaim
 	if claim.Status.Allocation == nil || !resourceclaim.IsReservedForPod(pod, claim, false) {
 		return nil, fmt.Errorf("ResourceClaim %s is not allocated and reserved for this pod: the scheduler does that, so choose the node by a nodeSelector and not by nodeName", claim.Name)
 	}
-	for _, d := range claim.Status.Allocation.Devices.Results {
-		if len(d.SkipNodeOperations) > 0 {
-			return nil, fmt.Errorf("ResourceClaim %s has device %s with skipNodeOperations, which this node does not support: configure driver %s to publish the device without it", claim.Name, d.Device, d.Driver)
-		}
-	}
 	return claim, nil
 }
 
@@ -128,7 +123,7 @@ func (c *Claims) prepareWithDriver(ctx context.Context, driver *driverInstance, 
 			errs = append(errs, err)
 			continue
 		}
-		a := prepareResult{Boot: c.cfg.Boot}
+		a := prepareResult{Boot: c.cfg.Boot, SkipUnprepare: r.Drivers[name].SkipUnprepare}
 		for _, d := range result.GetDevices() {
 			a.Devices = append(a.Devices, device{Pool: d.PoolName, Name: d.DeviceName, Share: d.ShareId, Requests: d.RequestNames, CDI: d.CdiDeviceIds})
 		}

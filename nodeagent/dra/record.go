@@ -34,10 +34,13 @@ type claimRecord struct {
 	Drivers map[string]prepareResult `json:"drivers"`
 }
 
-// prepareResult is a driver's result for a claim. It is zero until the driver has prepared the claim.
+// prepareResult is a driver's result for a claim. Boot is empty until the driver has prepared the claim.
 type prepareResult struct {
 	Boot    string   `json:"boot,omitempty"` // the boot ID at the time of preparation
 	Devices []device `json:"devices,omitempty"`
+	// SkipPrepare and SkipUnprepare are set if all of the driver's devices in the claim name that call in skipNodeOperations.
+	SkipPrepare   bool `json:"skipPrepare,omitempty"`
+	SkipUnprepare bool `json:"skipUnprepare,omitempty"`
 }
 
 type device struct {
@@ -52,7 +55,11 @@ type device struct {
 func newClaimRecord(claim *resourceapi.ResourceClaim) *claimRecord {
 	r := &claimRecord{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID, Drivers: map[string]prepareResult{}}
 	for _, d := range claim.Status.Allocation.Devices.Results {
-		r.Drivers[d.Driver] = prepareResult{}
+		others, hasOthers := r.Drivers[d.Driver]
+		r.Drivers[d.Driver] = prepareResult{
+			SkipPrepare:   skips(d.SkipNodeOperations, resourceapi.SkipNodeOperationNodePrepareResources) && (!hasOthers || others.SkipPrepare),
+			SkipUnprepare: skips(d.SkipNodeOperations, resourceapi.SkipNodeOperationNodeUnprepareResources) && (!hasOthers || others.SkipUnprepare),
+		}
 		id := []string{d.Request, d.Driver, d.Pool, d.Device}
 		if d.ShareID != nil {
 			id = append(id, string(*d.ShareID))
@@ -61,6 +68,10 @@ func newClaimRecord(claim *resourceapi.ResourceClaim) *claimRecord {
 	}
 	slices.Sort(r.Allocated)
 	return r
+}
+
+func skips(skipped []resourceapi.SkipNodeOperation, call resourceapi.SkipNodeOperation) bool {
+	return slices.Contains(skipped, call) || slices.Contains(skipped, resourceapi.SkipNodeOperationAll)
 }
 
 func (r *claimRecord) key() types.NamespacedName {
@@ -73,9 +84,11 @@ func (r *claimRecord) clone() *claimRecord {
 	return &c
 }
 
-// pendingDrivers returns the drivers that have not prepared the claim in this boot.
+// pendingDrivers returns the drivers that must still prepare the claim in this boot.
 func (r *claimRecord) pendingDrivers(boot string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Drivers)), func(name string) bool { return r.Drivers[name].Boot == boot })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Drivers)), func(name string) bool {
+		return r.Drivers[name].SkipPrepare || r.Drivers[name].Boot == boot
+	})
 }
 
 // preparedFor reports whether the pod's containers can use the claim's devices. r may be nil.

@@ -67,6 +67,7 @@ func (c *Claims) removePodFromClaimRecord(r *claimRecord, pod types.UID) (*claim
 		r.Pods = slices.DeleteFunc(r.Pods, func(p types.UID) bool { return p == pod })
 		return nil, c.saveRecord(r)
 	}
+	maps.DeleteFunc(r.Drivers, func(_ string, result prepareResult) bool { return result.SkipUnprepare })
 	if len(r.Drivers) == 0 {
 		return nil, c.deleteRecord(r)
 	}
