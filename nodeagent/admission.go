@@ -9,7 +9,6 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/labels"
-	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"github.com/tripod-cluster/tripod/internal/kube/resourcesum"
@@ -132,7 +131,7 @@ func resize(pod, granted *v1.Pod, others []*v1.Pod, have v1.ResourceList) *refus
 }
 
 func requests(pod *v1.Pod) v1.ResourceList {
-	return resourcesum.Requests(withoutDRARequests(pod), resourcehelper.PodResourcesOptions{})
+	return resourcesum.Requests(withoutDRARequests(pod), pods.SumOptions())
 }
 
 func fits(want v1.ResourceList, others []*v1.Pod, have v1.ResourceList) *refusal {

@@ -196,7 +196,7 @@ func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 	c, spec := in.Newest(name), containerOf(in.Pod, name)
 	want := pods.Resources(in.Pod, spec)
 	pin := w.deps.parts.Pinning(in.Pod, name)
-	err := w.room(ctx, c, want)
+	err := w.room(ctx, c, want, pods.EnforcedLimits(in.Pod, spec))
 	if err == nil {
 		err = w.deps.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.deps.limits.containerResourcesWithPinning(in.Pod, spec, pin)})
 	}
@@ -226,12 +226,13 @@ func (w *worker) resizeVolume(in pods.Input, name string) {
 }
 
 // room says whether a container uses less memory than its new limit. The
-// kernel would take the rest by killing it.
-func (w *worker) room(ctx context.Context, c *pods.Container, want v1.ResourceRequirements) error {
+// kernel would take the rest by killing it. enforced are the limits of want with the container's claims.
+func (w *worker) room(ctx context.Context, c *pods.Container, want v1.ResourceRequirements, enforced v1.ResourceList) error {
 	was, limit := c.Resources.Limits[v1.ResourceMemory], want.Limits[v1.ResourceMemory]
 	if limit.IsZero() || !was.IsZero() && limit.Cmp(was) >= 0 {
 		return nil
 	}
+	limit = enforced[v1.ResourceMemory]
 	st, err := w.deps.runtime.ContainerStats(ctx, c.ID)
 	if err != nil {
 		return fmt.Errorf("memory usage: %w", err)

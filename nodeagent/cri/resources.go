@@ -99,10 +99,10 @@ type Host struct {
 // ContainerResources is a container's share of the host.
 func ContainerResources(pod *v1.Pod, c *v1.Container, h Host) *runtimeapi.LinuxContainerResources {
 	out := &runtimeapi.LinuxContainerResources{OomScoreAdj: OOMScore(pod, c, h.Memory), HugepageLimits: hugePages(pod, c, h.HugePages)}
-	limits := pods.Resources(pod, c).Limits
+	unclaimed, limits := pods.Resources(pod, c).Limits, pods.EnforcedLimits(pod, c)
 	cpuReq, ok := c.Resources.Requests[v1.ResourceCPU]
 	if !ok {
-		cpuReq = limits[v1.ResourceCPU]
+		cpuReq = unclaimed[v1.ResourceCPU]
 	}
 	out.CpuShares = int64(Shares(cpuReq.MilliValue()))
 	if lim, ok := limits[v1.ResourceCPU]; ok {
@@ -116,7 +116,11 @@ func ContainerResources(pod *v1.Pod, c *v1.Container, h Host) *runtimeapi.LinuxC
 		// and is started again.
 		out.Unified = map[string]string{"memory.oom.group": "1"}
 		out.Unified["pids.max"] = "max" // the pod has the limit; systemd would give the container its DefaultTasksMax
-		h.memoryQoS(out.Unified, QOS(pod), c.Resources.Requests.Memory().Value(), out.MemoryLimitInBytes)
+		request, limit := c.Resources.Requests.Memory().Value(), out.MemoryLimitInBytes
+		if request == unclaimed.Memory().Value() {
+			limit = request // A claim does not cause throttling in a container that requests its whole limit.
+		}
+		h.memoryQoS(out.Unified, QOS(pod), request, limit)
 		if h.LimitsSwap {
 			out.Unified["memory.swap.max"] = strconv.FormatInt(h.swapLimit(pod, c), 10)
 		}
@@ -153,23 +157,29 @@ func (h Host) PodLimits(pod *v1.Pod) cgroups.Limits {
 	l := PodLimits(pod)
 	l.Pids, l.SwapBytes = h.PodPIDs, h.podSwapLimit(pod)
 	if h.Protect {
-		requests := resourcesum.Requests(pod, resourcehelper.PodResourcesOptions{})
+		requests := resourcesum.Requests(pod, pods.SumOptions())
 		l.MemoryMin, l.MemoryLow = h.protected(QOS(pod), requests.Memory().Value())
 	}
 	return l
 }
 
 // hugePages limits each size of huge pages to what the container asks for, or the
-// pod as a whole where the container does not: nothing, if neither does.
+// pod as a whole where the container does not: nothing, if neither does. The pages of
+// the container's claims are added, unless the pod's limit applies, which covers them.
 func hugePages(pod *v1.Pod, c *v1.Container, sizes []int64) []*runtimeapi.HugepageLimit {
 	var out []*runtimeapi.HugepageLimit
+	claimed := pods.ClaimedResources(pod, c.Name)
 	for _, size := range sizes {
 		name := v1.ResourceName(v1.ResourceHugePagesPrefix + resource.NewQuantity(size, resource.BinarySI).String())
 		q, own := c.Resources.Limits[name]
+		extra := claimed[name]
+		limit := q.Value() + extra.Value()
 		if !own && pod.Spec.Resources != nil {
-			q = pod.Spec.Resources.Limits[name]
+			if whole, set := pod.Spec.Resources.Limits[name]; set {
+				limit = whole.Value()
+			}
 		}
-		out = append(out, &runtimeapi.HugepageLimit{PageSize: pageSize(size), Limit: uint64(q.Value())})
+		out = append(out, &runtimeapi.HugepageLimit{PageSize: pageSize(size), Limit: uint64(limit)})
 	}
 	return out
 }
@@ -200,17 +210,22 @@ func OOMScore(pod *v1.Pod, c *v1.Container, memory int64) int64 {
 	if memory <= 0 {
 		return bestEffortOOM - 1
 	}
-	req := c.Resources.Requests.Memory().Value()
+	req := memoryRequest(pod, c)
 	if pods.Restartable(c) && len(pod.Spec.Containers) > 0 && isInit(pod, c.Name) {
 		// A sidecar goes no sooner than the containers that need it.
-		least := pod.Spec.Containers[0].Resources.Requests.Memory().Value()
+		least := memoryRequest(pod, &pod.Spec.Containers[0])
 		for i := range pod.Spec.Containers {
-			least = min(least, pod.Spec.Containers[i].Resources.Requests.Memory().Value())
+			least = min(least, memoryRequest(pod, &pod.Spec.Containers[i]))
 		}
 		req = max(req, least)
 	}
 	score := 1000 - 1000*(req+unassigned(pod))/memory
 	return min(max(score, 1000+guaranteedOOM), bestEffortOOM-1)
+}
+
+// memoryRequest returns a container's request in bytes, with its share of its claims.
+func memoryRequest(pod *v1.Pod, c *v1.Container) int64 {
+	return c.Resources.Requests.Memory().Value() + pods.ClaimedMemoryShare(pod, c.Name)
 }
 
 func isInit(pod *v1.Pod, name string) bool {
@@ -223,7 +238,7 @@ func unassigned(pod *v1.Pod) int64 {
 	if !resourcehelper.IsPodLevelRequestsSet(pod) {
 		return 0
 	}
-	own := resourcehelper.AggregateContainerRequests(pod, resourcehelper.PodResourcesOptions{})
+	own := resourcehelper.AggregateContainerRequests(pod, pods.SumOptions())
 	rest := pod.Spec.Resources.Requests.Memory().Value() - own.Memory().Value()
 	return max(rest, 0) / int64(len(pod.Spec.Containers)+len(pod.Spec.InitContainers))
 }
@@ -235,7 +250,7 @@ func PodLimits(pod *v1.Pod) cgroups.Limits {
 	if QOS(pod) == v1.PodQOSBestEffort {
 		return l
 	}
-	requests, limits := resourcesum.Requests(pod, resourcehelper.PodResourcesOptions{}), resourcesum.Limits(pod, resourcehelper.PodResourcesOptions{})
+	requests, limits := resourcesum.Requests(pod, pods.SumOptions()), resourcesum.Limits(pod, pods.SumOptions())
 	l.CPUShares = Shares(requests.Cpu().MilliValue())
 	if limited(pod, v1.ResourceCPU) {
 		l.CPUQuota = quota(limits.Cpu().MilliValue())

@@ -7,7 +7,6 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/node/util/sysctl"
-	resourcehelper "k8s.io/component-helpers/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/internal/kube/resourcesum"
@@ -95,7 +94,7 @@ func SandboxConfig(pod *v1.Pod, o SandboxOptions) *runtimeapi.PodSandboxConfig {
 
 // sandboxResources are the sums of a pod's containers. Runtimes such as Kata Containers size their virtual machine by them.
 func sandboxResources(pod *v1.Pod) *runtimeapi.LinuxContainerResources {
-	own := resourcehelper.PodResourcesOptions{ExcludeOverhead: true}
+	own := pods.SumOptionsWithoutOverhead()
 	return cpuAndMemory(resourcesum.Requests(pod, own), resourcesum.Limits(pod, own))
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	v1 "k8s.io/api/core/v1"
-	resourcehelper "k8s.io/component-helpers/resource"
 	corehelper "k8s.io/component-helpers/scheduling/corev1"
 
 	"github.com/tripod-cluster/tripod/internal/kube/resourcesum"
@@ -29,7 +28,7 @@ type Use struct {
 
 // Requested returns a pod's total request for a resource.
 func Requested(pod *v1.Pod, name v1.ResourceName) int64 {
-	q := resourcesum.Requests(pod, resourcehelper.PodResourcesOptions{})[name]
+	q := resourcesum.Requests(pod, pods.SumOptions())[name]
 	return q.Value()
 }
 

@@ -18,6 +18,7 @@ import (
 // stream that breaks (controlplane/apiserver/internal/nodestream).
 func DeclaredFeatures() []string {
 	features := []string{
+		"DRANodeAllocatableResources",
 		"DRAOptionalNodeOperations",
 		"InPlacePodLevelResourcesVerticalScaling",
 		"InPlacePodVerticalScalingInitContainers",

@@ -122,6 +122,7 @@ func testRegistersAndTells(t *testing.T) {
 		t.Errorf("status %+v", n.Status)
 	}
 	if !slices.Equal(n.Status.DeclaredFeatures, []string{
+		"DRANodeAllocatableResources",
 		"DRAOptionalNodeOperations",
 		"InPlacePodLevelResourcesVerticalScaling",
 		"InPlacePodVerticalScalingInitContainers",

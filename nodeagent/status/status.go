@@ -14,7 +14,6 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	resourcehelper "k8s.io/component-helpers/resource"
 
 	"github.com/tripod-cluster/tripod/internal/kube/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
@@ -543,7 +542,7 @@ func (c computer) conditions(st *v1.PodStatus, initialized bool) {
 // sums tells what the pod takes as a whole. What its runtime class adds is not of
 // its own, and those who count add it themselves.
 func (c computer) sums(st *v1.PodStatus) {
-	own := resourcehelper.PodResourcesOptions{ExcludeOverhead: true}
+	own := pods.SumOptionsWithoutOverhead()
 	now := c.in.Observed.AsRuns(c.in.Pod)
 	st.AllocatedResources = resourcesum.Requests(c.in.Pod, own)
 	st.Resources = &v1.ResourceRequirements{Requests: resourcesum.Requests(now, own), Limits: resourcesum.Limits(now, own)}
