@@ -79,6 +79,8 @@ type Config struct {
 	Sysctls      []string      // that pods may set beside the safe ones: see unmet.AllowSysctls
 	MaxPods      int           // default 110, unless Capacity has pods
 
+	DefaultSysctls map[string]string // see cri.SandboxOptions
+
 	ContainerLogMaxSize  int64 // bytes at which a container's log is rotated; default 10 MiB
 	ContainerLogMaxFiles int   // log files per container, including the current one; default 5, at least 2
 	// EndedLogs, if it is set, keeps the logs of removed containers.
@@ -140,6 +142,9 @@ func (c Config) withDefaults() (Config, error) {
 	def(&c.SandboxImage, "tripod.local/pause:1")
 	def(&c.ClusterDomain, "cluster.local")
 	c.Eviction.EndedLogs = c.EndedLogs
+	if c.DefaultSysctls == nil {
+		c.DefaultSysctls = map[string]string{}
+	}
 	if c.DaemonPort == 0 {
 		c.DaemonPort = 10250
 	}

@@ -42,7 +42,7 @@ func (w *worker) sandboxConfig(pod *v1.Pod, attempt int) *runtimeapi.PodSandboxC
 		w.log.Warn("cannot read the host's resolver configuration", "err", err)
 	}
 	return cri.SandboxConfig(pod, cri.SandboxOptions{Attempt: attempt, CgroupParent: w.deps.cgroups.Parent(pod.UID, cri.QOS(pod)),
-		LogsRoot: w.deps.logs.podLogsDir, DNS: dns, Domain: w.deps.network.clusterDomain})
+		LogsRoot: w.deps.logs.podLogsDir, DNS: dns, Domain: w.deps.network.clusterDomain, DefaultSysctls: w.deps.defaultSysctls})
 }
 
 // startContainer creates and starts a container and runs its postStart hook,

@@ -241,6 +241,7 @@ func (a *Agent) newWorkerDeps(b *hostDependencies, sources *podSources, checkpoi
 		userNamespaceRanges: &userns.Ranges{Pods: cfg.podsDir(), Etc: "/etc", PerPod: max(cfg.IDsPerPod, userns.Unit)},
 		limits:              &limitCalculator{host: b.host, hasExclusiveCPUs: b.parts.Exclusive},
 		security:            &securityProfiles{seccompRoot: filepath.Join(cfg.RootDir, "seccomp"), kubeletPods: cfg.KubeletPods, apparmor: b.appArmorEnabled},
+		defaultSysctls:      cfg.DefaultSysctls,
 
 		podWithAllocatedResources: sources.admitter.granted, checkFeatures: sources.admitter.features.checkPodFeaturesSupported,
 		shuttingDown: a.shutdown.InProgress, diskPressure: a.evictions.DiskPressure, fencing: a.fencing,

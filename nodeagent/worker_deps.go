@@ -41,6 +41,7 @@ type workerDeps struct {
 	userNamespaceRanges *userns.Ranges
 	limits              *limitCalculator
 	security            *securityProfiles
+	defaultSysctls      map[string]string
 
 	// Node-wide decisions. podWithAllocatedResources and predecessors lock other workers, so the caller
 	// must not hold worker.mu.

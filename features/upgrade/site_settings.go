@@ -37,7 +37,14 @@ type PeerFile struct {
 var keysAfterFloor = []string{"ldap", "notifyMail", "notifyWebhook", "notifySyslog", "backupKeepDaily", "backupKeepWeekly", "backupKeepMonthly"}
 
 // nodeKeysAfterFloor has those of noded.yaml. On each node, packaging/deb/check-downgrade refuses 0.2.0 if the file has one.
-var nodeKeysAfterFloor = []string{"containerLogSyslog", "containerLogSyslogCA", "endedContainerLogMaxAge", "endedContainerLogMaxSize", "ociRuntime"}
+var nodeKeysAfterFloor = []string{
+	"containerLogSyslog",
+	"containerLogSyslogCA",
+	"defaultPodSysctls",
+	"endedContainerLogMaxAge",
+	"endedContainerLogMaxSize",
+	"ociRuntime",
+}
 
 func isKeyAfterFloor(key string) bool {
 	return slices.ContainsFunc(keysAfterFloor, func(later string) bool { return strings.EqualFold(later, key) })

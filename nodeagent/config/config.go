@@ -77,6 +77,8 @@ type Config struct {
 	MaxPods      int    `json:"maxPods"`
 	// AllowedUnsafeSysctls are sysctls that pods may set beside the safe ones: names, or beginnings that end in *.
 	AllowedUnsafeSysctls []string `json:"allowedUnsafeSysctls"`
+	// DefaultPodSysctls are set in each new pod that does not set them itself.
+	DefaultPodSysctls map[string]Value `json:"defaultPodSysctls"`
 
 	UserNamespaces UserNamespaces `json:"userNamespaces"`
 
@@ -198,6 +200,8 @@ func Default() Config {
 		Fencing: Fencing{Port: 10261, Watchdog: "auto", AllowedPorts: []int{}},
 
 		UserNamespaces: UserNamespaces{IDsPerPod: userns.Unit},
+
+		DefaultPodSysctls: map[string]Value{},
 
 		CPUManagerPolicy: "none", CPUManagerPolicyOptions: map[string]string{}, MemoryManagerPolicy: "None", ReservedMemory: []MemoryReservation{},
 		TopologyManagerPolicy: "none", TopologyManagerScope: "container", TopologyManagerPolicyOptions: map[string]string{},
@@ -331,6 +335,9 @@ func (c Config) validate() error {
 	}
 	if _, err := unmet.AllowSysctls(c.AllowedUnsafeSysctls); err != nil {
 		bad("allowedUnsafeSysctls", "%w", err)
+	}
+	if err := unmet.CheckDefaultSysctls(c.DefaultSysctls()); err != nil {
+		bad("defaultPodSysctls", "%w", err)
 	}
 	if b := c.Proxy.MasqueradeBit; b < 0 || b > 31 {
 		bad("proxy.masqueradeBit", "%d is not 0 to 31", b)

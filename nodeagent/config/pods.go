@@ -58,6 +58,15 @@ func (c Config) Eviction() (node.Eviction, error) {
 	return e, errors.Join(errs...)
 }
 
+// DefaultSysctls returns DefaultPodSysctls with the values as strings.
+func (c Config) DefaultSysctls() map[string]string {
+	out := make(map[string]string, len(c.DefaultPodSysctls))
+	for name, value := range c.DefaultPodSysctls {
+		out[name] = string(value)
+	}
+	return out
+}
+
 // ShutdownGrace returns the parsed ShutdownGracePeriod.
 func (c Config) ShutdownGrace() (time.Duration, error) {
 	return parseDuration("shutdownGracePeriod", c.ShutdownGracePeriod)

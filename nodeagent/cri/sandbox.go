@@ -20,6 +20,8 @@ type SandboxOptions struct {
 	LogsRoot     string // PodLogsDir
 	DNS          *runtimeapi.DNSConfig
 	Domain       string // cluster domain
+	// DefaultSysctls apply unless the pod sets them itself, or shares their namespace with the host.
+	DefaultSysctls map[string]string
 }
 
 // Hostname returns a pod's host name and its domain below the cluster's
@@ -73,6 +75,11 @@ func SandboxConfig(pod *v1.Pod, o SandboxOptions) *runtimeapi.PodSandboxConfig {
 	if !pod.Spec.HostNetwork || pod.Spec.HostnameOverride != nil {
 		cfg.Hostname, _ = Hostname(pod, o.Domain)
 	}
+	for name, value := range o.DefaultSysctls {
+		if namespace, normalized, _ := sysctl.GetNamespace(name); hasOwnNamespace(pod, namespace) {
+			cfg.Linux.Sysctls[normalized] = value
+		}
+	}
 	if sc := pod.Spec.SecurityContext; sc != nil {
 		for _, s := range sc.Sysctls {
 			cfg.Linux.Sysctls[sysctl.NormalizeName(s.Name)] = s.Value
@@ -90,6 +97,19 @@ func SandboxConfig(pod *v1.Pod, o SandboxOptions) *runtimeapi.PodSandboxConfig {
 		}
 	}
 	return cfg
+}
+
+// hasOwnNamespace reports whether a sysctl of that namespace affects only the pod.
+func hasOwnNamespace(pod *v1.Pod, namespace sysctl.Namespace) bool {
+	switch namespace {
+	case sysctl.NetNamespace, sysctl.UTSNamespace: // A pod on the host network also has the host's UTS namespace.
+		return !pod.Spec.HostNetwork
+	case sysctl.IPCNamespace:
+		return !pod.Spec.HostIPC
+	case sysctl.UserNamespace:
+		return pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers
+	}
+	return false
 }
 
 // sandboxResources are the sums of a pod's containers. Runtimes such as Kata Containers size their virtual machine by them.

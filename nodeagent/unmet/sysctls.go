@@ -2,6 +2,7 @@ package unmet
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -57,6 +58,26 @@ func (a Sysctls) check(name string, spec *v1.PodSpec) error {
 	ns := a.allowed[i].namespace
 	if ns == sysctl.NetNamespace && spec.HostNetwork || ns == sysctl.IPCNamespace && spec.HostIPC || ns == sysctl.UserNamespace && (spec.HostUsers == nil || *spec.HostUsers) {
 		return fmt.Errorf("%q not allowed with host %s enabled", name, ns)
+	}
+	return nil
+}
+
+// CheckDefaultSysctls returns an error unless each key names a different namespaced sysctl and has a value.
+func CheckDefaultSysctls(values map[string]string) error {
+	seen := map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		namespace, normalized, isPrefix := sysctl.GetNamespace(name)
+		switch {
+		case isPrefix || !sysctlPattern.MatchString(name):
+			return fmt.Errorf("%q is not a sysctl name, such as net.core.somaxconn", name)
+		case namespace == sysctl.UnknownNamespace:
+			return fmt.Errorf("%q is not namespaced: set it for the whole host in /etc/sysctl.d", name)
+		case seen[normalized]:
+			return fmt.Errorf("%q is given twice, with dots and with slashes: remove one", name)
+		case values[name] == "":
+			return fmt.Errorf("%q has no value: give one, or remove the name", name)
+		}
+		seen[normalized] = true
 	}
 	return nil
 }

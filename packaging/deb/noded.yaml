@@ -100,6 +100,10 @@
 # [net.core.somaxconn, "kernel.msg*"].
 #allowedUnsafeSysctls: []
 
+# Sysctls for each new pod that does not set them itself, for example
+# {net.core.somaxconn: 8192}. If the kernel refuses one, new pods do not start.
+#defaultPodSysctls: {}
+
 # Number of host user and group IDs for each pod with hostUsers: false. It must be a
 # multiple of 65536. Such pods need containerd 2.
 #userNamespaces:

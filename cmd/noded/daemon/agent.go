@@ -29,6 +29,7 @@ func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.ThrottleMemory, _ = cfg.ThrottlingFactor()
 	c.LimitedSwap = cfg.MemorySwap.SwapBehavior == "LimitedSwap"
 	c.SeccompDefault, c.StaticPods, c.LocalDriver = cfg.SeccompDefault, cfg.StaticPodPath, disks.Driver
+	c.DefaultSysctls = cfg.DefaultSysctls()
 	c.Providers, _ = loadCredentialProviders(cfg) // Check reports the error; pods that need no credential provider still run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
 	return c

@@ -1,0 +1,50 @@
+package config
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	kubelet "k8s.io/kubelet/config/v1beta1"
+)
+
+func TestParse_RefusesInvalidKubeletKeys(t *testing.T) {
+	for text, want := range map[string]string{
+		`defaultPodSysctls: {vm.swappiness: 1}`:                             `defaultPodSysctls: "vm.swappiness" is not namespaced`,
+		`defaultPodSysctls: {"net.*": 1}`:                                   `is not a sysctl name`,
+		`defaultPodSysctls: {net.core.somaxconn: ""}`:                       `has no value`,
+		`defaultPodSysctls: {net.core.somaxconn: 1, net/core/somaxconn: 2}`: `is given twice`,
+	} {
+		_, err := Parse([]byte(text))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestConfigz_KubeletKeysKeepTheirValues(t *testing.T) {
+	for _, c := range []struct {
+		text  string
+		value func(kubelet.KubeletConfiguration) string
+		want  string
+	}{
+		{`defaultPodSysctls: {kernel.shmmax: 68719476736}`, func(k kubelet.KubeletConfiguration) string { return fmt.Sprint(k.DefaultPodSysctls) }, "map[kernel.shmmax:68719476736]"},
+	} {
+		parsed, err := Parse([]byte(c.text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		served, err := json.Marshal(parsed.Configz("systemd", "/var/log/pods"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var decoded kubelet.KubeletConfiguration
+		if err := json.Unmarshal(served, &decoded); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.value(decoded); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.text, got, c.want)
+		}
+	}
+}
