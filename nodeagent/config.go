@@ -62,6 +62,7 @@ type Config struct {
 	Providers []*providers.Provider // of registries' logins
 
 	RestoredDigest images.RestoredDigestFunc // may be nil
+	ImageGC        images.GCPolicy
 
 	StaticPods  string // their directory; "": none
 	Remember    Remember

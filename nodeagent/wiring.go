@@ -214,7 +214,7 @@ func (a *Agent) newImageManager(b *hostDependencies, secrets *objects) *imageMan
 	})
 	return &imageManager{
 		runtimeSettings: settings, sandboxChecker: sandboxes,
-		importer: importer, puller: puller, garbageCollector: &images.Collector{Images: a.runtime, VolumeSpace: cfg.Eviction.VolumeSpace, TrashSpace: cfg.Eviction.BytesInTrash},
+		importer: importer, puller: puller, garbageCollector: &images.Collector{Images: a.runtime, Policy: cfg.ImageGC, VolumeSpace: cfg.Eviction.VolumeSpace, TrashSpace: cfg.Eviction.BytesInTrash},
 		runtime: a.runtime, events: a.events, log: cfg.Logger, client: cfg.Client, secretCache: secrets, tokens: b.volumes.Tokens(),
 		sandboxImage: cfg.SandboxImage, volumeImages: b.parts.UsedImages, allPods: a.workers.pods.all, activePods: a.workers.Active,
 	}

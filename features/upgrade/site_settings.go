@@ -43,6 +43,9 @@ var nodeKeysAfterFloor = []string{
 	"defaultPodSysctls",
 	"endedContainerLogMaxAge",
 	"endedContainerLogMaxSize",
+	"imageGCHighThresholdPercent",
+	"imageGCLowThresholdPercent",
+	"imageMaximumGCAge",
 	"ociRuntime",
 }
 

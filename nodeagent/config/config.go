@@ -113,6 +113,11 @@ type Config struct {
 	// OCIRuntime is the program with which containerd runs pods that have no RuntimeClass: runc or crun.
 	OCIRuntime string `json:"ociRuntime"`
 
+	// These say when unused images are removed, with kubelet's names and meanings.
+	ImageGCHighThresholdPercent int   `json:"imageGCHighThresholdPercent"`
+	ImageGCLowThresholdPercent  int   `json:"imageGCLowThresholdPercent"`
+	ImageMaximumGCAge           Value `json:"imageMaximumGCAge"`
+
 	// ImageCredentialProviderConfig is kubelet's file of that name, or a directory of such; empty: none.
 	ImageCredentialProviderConfig string `json:"imageCredentialProviderConfig"`
 	ImageCredentialProviderBinDir string `json:"imageCredentialProviderBinDir"`
@@ -209,6 +214,8 @@ func Default() Config {
 		StateDir: "/var/lib/noded", ImagesDir: "/var/lib/noded/images",
 		CRIEndpoint: "unix:///run/containerd/containerd.sock", CgroupDriver: "auto", SandboxImage: "tripod.local/pause:1", OCIRuntime: "runc",
 		ImageCredentialProviderBinDir: "/usr/local/bin",
+
+		ImageGCHighThresholdPercent: 85, ImageGCLowThresholdPercent: 80, ImageMaximumGCAge: "0s",
 
 		Port: 10250, HealthPort: 10248, LogLevel: "info", EnableSystemLogHandler: true,
 	}
@@ -346,6 +353,7 @@ func (c Config) validate() error {
 		bad("network.cniBinDirs", "name at least one directory")
 	}
 	c.validatePaths(bad)
+	c.validateImageGC(bad)
 	if _, _, err := c.LogForwarding(); err != nil {
 		errs = append(errs, err)
 	}

@@ -15,6 +15,11 @@ func TestParse_RefusesInvalidKubeletKeys(t *testing.T) {
 		`defaultPodSysctls: {"net.*": 1}`:                                   `is not a sysctl name`,
 		`defaultPodSysctls: {net.core.somaxconn: ""}`:                       `has no value`,
 		`defaultPodSysctls: {net.core.somaxconn: 1, net/core/somaxconn: 2}`: `is given twice`,
+		`imageGCHighThresholdPercent: 101`:                                  `imageGCHighThresholdPercent: 101`,
+		`imageGCHighThresholdPercent: 80`:                                   `imageGCLowThresholdPercent: 80 is not below`,
+		`imageGCLowThresholdPercent: -1`:                                    `imageGCLowThresholdPercent: -1`,
+		`imageMaximumGCAge: 7d`:                                             `imageMaximumGCAge: "7d"`,
+		`imageMaximumGCAge: -1h`:                                            `imageMaximumGCAge: "-1h"`,
 	} {
 		_, err := Parse([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -30,6 +35,9 @@ func TestConfigz_KubeletKeysKeepTheirValues(t *testing.T) {
 		want  string
 	}{
 		{`defaultPodSysctls: {kernel.shmmax: 68719476736}`, func(k kubelet.KubeletConfiguration) string { return fmt.Sprint(k.DefaultPodSysctls) }, "map[kernel.shmmax:68719476736]"},
+		{`imageMaximumGCAge: 168h`, func(k kubelet.KubeletConfiguration) string {
+			return fmt.Sprint(k.ImageMaximumGCAge.Duration, *k.ImageGCHighThresholdPercent, *k.ImageGCLowThresholdPercent)
+		}, "168h0m0s 85 80"},
 	} {
 		parsed, err := Parse([]byte(c.text))
 		if err != nil {

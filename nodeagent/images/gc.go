@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/distribution/reference"
 	"golang.org/x/sys/unix"
@@ -15,16 +16,26 @@ import (
 )
 
 const (
-	gcAbove = 85 // percent of the image file system in use at which removal begins
-	gcBelow = 80 // percent it is brought down to
-	// gcEarlierForTrash lowers both percentages while there are deleted volumes. Those are erased just below gcAbove, and
-	// unlike an image, they cannot be fetched again.
+	gcAbove = 85 // default percent of the image file system in use at which removal begins
+	gcBelow = 80 // default percent it is brought down to
+	// gcEarlierForTrash is how far below the defaults both percentages stay while there are deleted volumes, whatever the
+	// policy. Those are erased just below gcAbove, and unlike an image, they cannot be fetched again.
 	gcEarlierForTrash = 5
 )
+
+// GCPolicy says when unused images are removed.
+type GCPolicy struct {
+	// Removal begins when HighPercent of the image file system is in use, and ends below LowPercent. If HighPercent is 0,
+	// both have their defaults. If it is 100, the usage causes removal only to protect deleted volumes.
+	HighPercent, LowPercent int
+	// MaxAge, unless it is 0, is how long an image may stay unused, however much space is free.
+	MaxAge time.Duration
+}
 
 // Collector removes images that nobody uses when the disk fills up.
 type Collector struct {
 	Images internalapi.ImageManagerService
+	Policy GCPolicy
 	// VolumeSpace returns the bytes of a directory's file system that are reserved for persistent volumes.
 	// The percentages refer to the rest. nil: none.
 	VolumeSpace func(dir string) uint64
@@ -33,13 +44,15 @@ type Collector struct {
 
 	mu    sync.Mutex
 	there map[string]bool // IDs, at the last call; nil: there was none
-	usage func(path string) (capacity, used uint64, err error)
+	// unusedSince has the time of the first call that found an image unused, by ID. A restart of noded resets it.
+	unusedSince map[string]time.Time
+	usage       func(path string) (capacity, used uint64, err error)
 }
 
 // Collect removes images that no container uses and keep does not have by a name
-// or ID, the largest first, when the image file system is fuller than 85 %, until it is
-// below 80 %. One that is new since the last call stays: it may be on its way from an
-// archive, or to a container that is about to be made. It returns how many it removed.
+// or ID, the largest first, when the image file system is fuller than the policy allows,
+// and those that were unused for the policy's MaxAge. One that is new since the last call stays: it may be on its way
+// from an archive, or to a container that is about to be made. It returns how many it removed.
 func (c *Collector) Collect(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool) (int, error) {
 	return c.collect(ctx, containers, keep, false)
 }
@@ -62,7 +75,9 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 	for _, im := range list {
 		c.there[im.Id] = true
 	}
-	list = slices.DeleteFunc(list, func(im *runtimeapi.Image) bool { return !all && !before[im.Id] })
+	unused := garbage(list, containers, keep)
+	expired := c.updateAges(unused)
+	unused = slices.DeleteFunc(unused, func(im *runtimeapi.Image) bool { return !all && !before[im.Id] })
 	info, err := svc.ImageFsInfo(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("image file system: %w", err)
@@ -82,27 +97,64 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 		volumes := min(c.VolumeSpace(mount), used)
 		capacity, used = capacity-volumes, used-volumes
 	}
-	above, below := uint64(gcAbove), uint64(gcBelow)
-	if c.TrashSpace != nil && c.TrashSpace(mount) > 0 {
-		above, below = above-gcEarlierForTrash, below-gcEarlierForTrash
-	}
-	if !all && (capacity == 0 || used*100 < capacity*above) {
-		return 0, nil
-	}
 	removed := 0
 	var errs []error
-	for _, im := range garbage(list, containers, keep) {
-		if !all && used*100 < capacity*below {
-			break
-		}
+	remove := func(im *runtimeapi.Image) {
 		if err := svc.RemoveImage(ctx, &runtimeapi.ImageSpec{Image: im.Id}); err != nil {
 			errs = append(errs, fmt.Errorf("remove image %s: %w", im.Id, err))
-			continue // One image that cannot be removed must not keep the disk full.
+			return // One image that cannot be removed must not keep the disk full.
 		}
 		removed++
 		used -= min(used, im.Size)
 	}
+	var rest []*runtimeapi.Image
+	for _, im := range unused {
+		if all || expired[im.Id] {
+			remove(im)
+		} else {
+			rest = append(rest, im)
+		}
+	}
+	above, below := c.thresholds(mount)
+	if above == 100 || capacity == 0 || used*100 < capacity*above {
+		return removed, errors.Join(errs...)
+	}
+	for _, im := range rest {
+		if used*100 < capacity*below {
+			break
+		}
+		remove(im)
+	}
 	return removed, errors.Join(errs...)
+}
+
+// thresholds returns the percentages of a file system at which removal begins and ends.
+func (c *Collector) thresholds(mount string) (above, below uint64) {
+	above, below = uint64(c.Policy.HighPercent), uint64(c.Policy.LowPercent)
+	if above == 0 {
+		above, below = gcAbove, gcBelow
+	}
+	if c.TrashSpace != nil && c.TrashSpace(mount) > 0 {
+		return min(above, gcAbove-gcEarlierForTrash), min(below, gcBelow-gcEarlierForTrash)
+	}
+	return above, below
+}
+
+// updateAges records which images are unused now, and returns the IDs of those that have been so for the policy's MaxAge.
+func (c *Collector) updateAges(unused []*runtimeapi.Image) map[string]bool {
+	if c.Policy.MaxAge == 0 {
+		return nil
+	}
+	now, previous, expired := time.Now(), c.unusedSince, map[string]bool{}
+	c.unusedSince = make(map[string]time.Time, len(unused))
+	for _, im := range unused {
+		since, known := previous[im.Id]
+		if !known {
+			since = now
+		}
+		c.unusedSince[im.Id], expired[im.Id] = since, now.Sub(since) >= c.Policy.MaxAge
+	}
+	return expired
 }
 
 // garbage are the images that may go, the largest first.

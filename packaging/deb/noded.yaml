@@ -210,6 +210,13 @@
 # Image archives dropped here are imported.
 #imagesDir: /var/lib/noded/images
 
+# Unused images are removed when the image file system reaches the high percentage, until
+# it is below the low one. 100 disables that. An image is also removed when it has been
+# unused for imageMaximumGCAge, unless that is 0s.
+#imageGCHighThresholdPercent: 85
+#imageGCLowThresholdPercent: 80
+#imageMaximumGCAge: 0s
+
 # Image credential providers: kubelet's CredentialProviderConfig, as a file or a directory
 # of files, and the directory of the provider binaries.
 #imageCredentialProviderConfig: ""

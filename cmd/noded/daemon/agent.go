@@ -30,6 +30,8 @@ func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.LimitedSwap = cfg.MemorySwap.SwapBehavior == "LimitedSwap"
 	c.SeccompDefault, c.StaticPods, c.LocalDriver = cfg.SeccompDefault, cfg.StaticPodPath, disks.Driver
 	c.DefaultSysctls = cfg.DefaultSysctls()
+	c.ImageGC.HighPercent, c.ImageGC.LowPercent = cfg.ImageGCHighThresholdPercent, cfg.ImageGCLowThresholdPercent
+	c.ImageGC.MaxAge, _ = cfg.ImageMaxAge()
 	c.Providers, _ = loadCredentialProviders(cfg) // Check reports the error; pods that need no credential provider still run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
 	return c

@@ -12,8 +12,11 @@ import (
 // Check returns what is wrong with a configuration on this host, one problem on each line.
 type Check func(config.Config) error
 
-// thresholdKeys are valid only in combination, so they are accepted or refused together.
-var thresholdKeys = []string{"evictionHard", "evictionSoft", "evictionSoftGracePeriod"}
+// relatedKeys has sets of keys that are valid only in combination, so they are accepted or refused together.
+var relatedKeys = [][]string{
+	{"evictionHard", "evictionSoft", "evictionSoftGracePeriod"},
+	{"imageGCHighThresholdPercent", "imageGCLowThresholdPercent"},
+}
 
 // accept returns base with those changes towards target that add no problem to the ones that the host has already.
 // The result is valid with file.
@@ -55,18 +58,15 @@ func effective(file config.Config, r nodesettings.Resolved) (config.Config, erro
 }
 
 func groups(keys []string) (all [][]string) {
-	var thresholds []string
+	related := make([][]string, len(relatedKeys))
 	for _, key := range keys {
-		if slices.Contains(thresholdKeys, key) {
-			thresholds = append(thresholds, key)
+		if i := slices.IndexFunc(relatedKeys, func(set []string) bool { return slices.Contains(set, key) }); i >= 0 {
+			related[i] = append(related[i], key)
 		} else {
 			all = append(all, []string{key})
 		}
 	}
-	if len(thresholds) > 0 {
-		all = append(all, thresholds)
-	}
-	return all
+	return append(all, slices.DeleteFunc(related, func(set []string) bool { return len(set) == 0 })...)
 }
 
 func lines(err error) []string {

@@ -72,6 +72,13 @@ type Settings struct {
 	// AllowedUnsafeSysctls are the unsafe sysctls that pods may set, as names or as prefixes that end in *.
 	AllowedUnsafeSysctls []string `json:"allowedUnsafeSysctls,omitzero"`
 
+	// ImageGCHighThresholdPercent is the usage of the image file system at which unused images are removed.
+	ImageGCHighThresholdPercent *int `json:"imageGCHighThresholdPercent,omitzero"`
+	// ImageGCLowThresholdPercent is the usage below which the removal of images ends.
+	ImageGCLowThresholdPercent *int `json:"imageGCLowThresholdPercent,omitzero"`
+	// ImageMaximumGCAge is how long an image may stay unused, where 0s means no limit.
+	ImageMaximumGCAge *config.Value `json:"imageMaximumGCAge,omitzero"`
+
 	// Proxy configures the Service proxy.
 	Proxy Proxy `json:"proxy,omitzero"`
 
