@@ -80,7 +80,8 @@ type Config struct {
 	Sysctls      []string      // that pods may set beside the safe ones: see unmet.AllowSysctls
 	MaxPods      int           // default 110, unless Capacity has pods
 
-	DefaultSysctls map[string]string // see cri.SandboxOptions
+	DefaultSysctls  map[string]string // see cri.SandboxOptions
+	MaxRestartDelay time.Duration     // the longest crash back-off of a container; default and maximum 5 minutes
 
 	ContainerLogMaxSize  int64 // bytes at which a container's log is rotated; default 10 MiB
 	ContainerLogMaxFiles int   // log files per container, including the current one; default 5, at least 2

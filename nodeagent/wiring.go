@@ -242,6 +242,7 @@ func (a *Agent) newWorkerDeps(b *hostDependencies, sources *podSources, checkpoi
 		limits:              &limitCalculator{host: b.host, hasExclusiveCPUs: b.parts.Exclusive},
 		security:            &securityProfiles{seccompRoot: filepath.Join(cfg.RootDir, "seccomp"), kubeletPods: cfg.KubeletPods, apparmor: b.appArmorEnabled},
 		defaultSysctls:      cfg.DefaultSysctls,
+		maxRestartDelay:     cfg.MaxRestartDelay,
 
 		podWithAllocatedResources: sources.admitter.granted, checkFeatures: sources.admitter.features.checkPodFeaturesSupported,
 		shuttingDown: a.shutdown.InProgress, diskPressure: a.evictions.DiskPressure, fencing: a.fencing,

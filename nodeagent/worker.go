@@ -398,6 +398,7 @@ func (w *worker) snapshot() pods.Input {
 	in := w.known
 	in.Pod, in.Gone, in.Stop, in.Now = w.pod, w.gone, w.stop, now
 	in.DiskShort = w.deps.diskPressure()
+	in.MaxRestartDelay = w.deps.maxRestartDelay
 	in.StoppedBoxes = maps.Clone(in.StoppedBoxes)
 	in.ImageReady = maps.Clone(in.ImageReady)
 	in.Pulling = maps.Clone(in.Pulling)

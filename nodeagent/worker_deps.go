@@ -42,6 +42,7 @@ type workerDeps struct {
 	limits              *limitCalculator
 	security            *securityProfiles
 	defaultSysctls      map[string]string
+	maxRestartDelay     time.Duration
 
 	// Node-wide decisions. podWithAllocatedResources and predecessors lock other workers, so the caller
 	// must not hold worker.mu.

@@ -40,6 +40,7 @@ var keysAfterFloor = []string{"ldap", "notifyMail", "notifyWebhook", "notifySysl
 var nodeKeysAfterFloor = []string{
 	"containerLogSyslog",
 	"containerLogSyslogCA",
+	"crashLoopBackOff",
 	"defaultPodSysctls",
 	"endedContainerLogMaxAge",
 	"endedContainerLogMaxSize",

@@ -80,7 +80,8 @@ type Config struct {
 	// DefaultPodSysctls are set in each new pod that does not set them itself.
 	DefaultPodSysctls map[string]Value `json:"defaultPodSysctls"`
 
-	UserNamespaces UserNamespaces `json:"userNamespaces"`
+	UserNamespaces   UserNamespaces   `json:"userNamespaces"`
+	CrashLoopBackOff CrashLoopBackOff `json:"crashLoopBackOff"`
 
 	// Where on the host containers run, by kubelet's keys: see Placement.
 	CPUManagerPolicy             string              `json:"cpuManagerPolicy"`
@@ -206,7 +207,7 @@ func Default() Config {
 
 		UserNamespaces: UserNamespaces{IDsPerPod: userns.Unit},
 
-		DefaultPodSysctls: map[string]Value{},
+		DefaultPodSysctls: map[string]Value{}, CrashLoopBackOff: CrashLoopBackOff{MaxContainerRestartPeriod: "5m"},
 
 		CPUManagerPolicy: "none", CPUManagerPolicyOptions: map[string]string{}, MemoryManagerPolicy: "None", ReservedMemory: []MemoryReservation{},
 		TopologyManagerPolicy: "none", TopologyManagerScope: "container", TopologyManagerPolicyOptions: map[string]string{},

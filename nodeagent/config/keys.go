@@ -7,7 +7,7 @@ import (
 )
 
 // sections are the keys whose own keys are changed one by one.
-var sections = []string{"network", "proxy", "storage", "fencing", "memorySwap"}
+var sections = []string{"network", "proxy", "storage", "fencing", "memorySwap", "crashLoopBackOff"}
 
 // writtenKeys returns the sorted keys of a valid file in JSON. A key without a value does not count.
 func writtenKeys(file []byte) (written []string) {

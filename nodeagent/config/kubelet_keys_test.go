@@ -20,6 +20,9 @@ func TestParse_RefusesInvalidKubeletKeys(t *testing.T) {
 		`imageGCLowThresholdPercent: -1`:                                    `imageGCLowThresholdPercent: -1`,
 		`imageMaximumGCAge: 7d`:                                             `imageMaximumGCAge: "7d"`,
 		`imageMaximumGCAge: -1h`:                                            `imageMaximumGCAge: "-1h"`,
+		`crashLoopBackOff: {maxContainerRestartPeriod: 0s}`:                 `crashLoopBackOff.maxContainerRestartPeriod: "0s"`,
+		`crashLoopBackOff: {maxContainerRestartPeriod: 301s}`:               `crashLoopBackOff.maxContainerRestartPeriod: "301s"`,
+		`crashLoopBackOff: {maxContainerRestartPeriod: 30}`:                 `crashLoopBackOff.maxContainerRestartPeriod: "30"`,
 	} {
 		_, err := Parse([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -38,6 +41,9 @@ func TestConfigz_KubeletKeysKeepTheirValues(t *testing.T) {
 		{`imageMaximumGCAge: 168h`, func(k kubelet.KubeletConfiguration) string {
 			return fmt.Sprint(k.ImageMaximumGCAge.Duration, *k.ImageGCHighThresholdPercent, *k.ImageGCLowThresholdPercent)
 		}, "168h0m0s 85 80"},
+		{`crashLoopBackOff: {maxContainerRestartPeriod: 30s}`, func(k kubelet.KubeletConfiguration) string {
+			return fmt.Sprint(k.CrashLoopBackOff.MaxContainerRestartPeriod.Duration)
+		}, "30s"},
 	} {
 		parsed, err := Parse([]byte(c.text))
 		if err != nil {

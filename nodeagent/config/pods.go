@@ -19,6 +19,21 @@ type MemorySwap struct {
 	SwapBehavior string `json:"swapBehavior"` // NoSwap, LimitedSwap
 }
 
+// CrashLoopBackOff configures the delay before a container that keeps failing is restarted.
+type CrashLoopBackOff struct {
+	MaxContainerRestartPeriod Value `json:"maxContainerRestartPeriod"`
+}
+
+// MaxRestartDelay returns the parsed MaxContainerRestartPeriod.
+func (c Config) MaxRestartDelay() (time.Duration, error) {
+	value := c.CrashLoopBackOff.MaxContainerRestartPeriod
+	d, err := time.ParseDuration(string(value))
+	if err != nil || d < time.Second || d > 5*time.Minute {
+		return 0, fmt.Errorf("crashLoopBackOff.maxContainerRestartPeriod: %q is not a duration from 1s to 5m", value)
+	}
+	return d, nil
+}
+
 // Thresholds returns the parsed EvictionHard.
 func (c Config) Thresholds() (node.Thresholds, error) {
 	return parseThresholds("evictionHard", c.EvictionHard)
@@ -136,5 +151,6 @@ func (c Config) validatePods(bad func(key, format string, args ...any)) error {
 	_, others := c.Eviction()
 	_, grace := c.ShutdownGrace()
 	_, factor := c.ThrottlingFactor()
-	return errors.Join(hard, others, grace, factor, logSize, endedLogs)
+	_, restartDelay := c.MaxRestartDelay()
+	return errors.Join(hard, others, grace, factor, logSize, endedLogs, restartDelay)
 }

@@ -194,6 +194,9 @@ type Input struct {
 	DiskShort     bool             // the logs of a pod that has ended are not kept
 	Cleaned       bool             // volumes and cgroup are gone
 	DeleteAfter   time.Time
+
+	// MaxRestartDelay shortens the crash back-off, unless it is 0.
+	MaxRestartDelay time.Duration
 }
 
 // Kind names a transition.

@@ -490,6 +490,9 @@ func (m *machine) start(cur *Sandbox, c *v1.Container, last *Container) (Action,
 	if last != nil && last.State == Exited && in.Crashes[c.Name].Of != last.ID {
 		ended := last.exitTime(in.Now)
 		delay := restartDelay(c.Name, ended, in.Crashes)
+		if in.MaxRestartDelay > 0 {
+			delay = min(delay, in.MaxRestartDelay)
+		}
 		if last.Hash != "" && last.Hash != SpecHash(c) || !SameResources(last.Resources, Resources(in.Pod, c)) {
 			delay = 0 // another image, or other resources: it did not end with these
 		}

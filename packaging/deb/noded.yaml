@@ -83,6 +83,10 @@
 # in a cluster with the CIS profile.
 #seccompDefault: false
 
+# The longest delay before a container that keeps failing is restarted, from 1s to 5m.
+#crashLoopBackOff:
+#  maxContainerRestartPeriod: 5m
+
 # How long a host shutdown waits for pods to terminate. 0s disables the wait.
 #shutdownGracePeriod: 2m
 

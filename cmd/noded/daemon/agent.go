@@ -32,6 +32,7 @@ func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.DefaultSysctls = cfg.DefaultSysctls()
 	c.ImageGC.HighPercent, c.ImageGC.LowPercent = cfg.ImageGCHighThresholdPercent, cfg.ImageGCLowThresholdPercent
 	c.ImageGC.MaxAge, _ = cfg.ImageMaxAge()
+	c.MaxRestartDelay, _ = cfg.MaxRestartDelay()
 	c.Providers, _ = loadCredentialProviders(cfg) // Check reports the error; pods that need no credential provider still run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
 	return c

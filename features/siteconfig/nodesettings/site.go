@@ -71,6 +71,8 @@ type Settings struct {
 	SeccompDefault *bool `json:"seccompDefault,omitzero"`
 	// AllowedUnsafeSysctls are the unsafe sysctls that pods may set, as names or as prefixes that end in *.
 	AllowedUnsafeSysctls []string `json:"allowedUnsafeSysctls,omitzero"`
+	// CrashLoopBackOff configures the restarts of containers that keep failing.
+	CrashLoopBackOff CrashLoopBackOff `json:"crashLoopBackOff,omitzero"`
 
 	// ImageGCHighThresholdPercent is the usage of the image file system at which unused images are removed.
 	ImageGCHighThresholdPercent *int `json:"imageGCHighThresholdPercent,omitzero"`
@@ -92,6 +94,12 @@ type Settings struct {
 type MemorySwap struct {
 	// SwapBehavior is NoSwap, or LimitedSwap to give the containers of Burstable pods swap in proportion to their requests.
 	SwapBehavior *string `json:"swapBehavior,omitzero" enum:"NoSwap,LimitedSwap"`
+}
+
+// CrashLoopBackOff has the keys of config.CrashLoopBackOff.
+type CrashLoopBackOff struct {
+	// MaxContainerRestartPeriod is the longest delay before a restart, from 1s to 5m.
+	MaxContainerRestartPeriod *config.Value `json:"maxContainerRestartPeriod,omitzero"`
 }
 
 // Proxy has those keys of config.Proxy that a site can set. Each of them is replaced on its own.
