@@ -82,6 +82,8 @@ type Config struct {
 
 	DefaultSysctls  map[string]string // see cri.SandboxOptions
 	MaxRestartDelay time.Duration     // the longest crash back-off of a container; default and maximum 5 minutes
+	NoCPUQuota      bool              // CPU limits are not enforced
+	CPUQuotaPeriod  time.Duration     // over which they are enforced; default 100 ms
 
 	ContainerLogMaxSize  int64 // bytes at which a container's log is rotated; default 10 MiB
 	ContainerLogMaxFiles int   // log files per container, including the current one; default 5, at least 2

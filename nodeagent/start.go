@@ -138,7 +138,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
 	r := cfg.Linux.Resources
-	w.pins.appliedByContainer.Store(c.Name, appliedPinning{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: r.CpuQuota == unlimitedCPUQuota}})
+	w.pins.appliedByContainer.Store(c.Name, appliedPinning{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: w.deps.parts.Pinning(pod, c.Name).Exclusive}})
 	w.deps.allocations.hold(pod.UID, id, pods.Resources(pod, c))
 	w.deps.events.container(pod, c.Name, v1.EventTypeNormal, "Created", "Container created")
 	if err := w.restrictMounts(ctx, pod, c, id); err != nil {

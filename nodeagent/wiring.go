@@ -96,6 +96,7 @@ func newUnwiredAgent(cfg Config) (*Agent, *hostDependencies, error) {
 	b.host = cri.Host{
 		Memory: memory.Value(), HugePages: cgroups.HugePages(), V2: groups.V2(), PodPIDs: cfg.PodPIDs,
 		Protect: cfg.ProtectMemory, Throttle: cfg.ThrottleMemory, SeccompDefault: cfg.SeccompDefault,
+		NoCPUQuota: cfg.NoCPUQuota, QuotaPeriod: cfg.CPUQuotaPeriod.Microseconds(),
 	}
 	if b.host.LimitsSwap = cgroups.LimitsSwap(); b.host.LimitsSwap && cfg.LimitedSwap {
 		b.host.Swap = node.Swap()

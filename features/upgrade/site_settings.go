@@ -40,6 +40,8 @@ var keysAfterFloor = []string{"ldap", "notifyMail", "notifyWebhook", "notifySysl
 var nodeKeysAfterFloor = []string{
 	"containerLogSyslog",
 	"containerLogSyslogCA",
+	"cpuCFSQuota",
+	"cpuCFSQuotaPeriod",
 	"crashLoopBackOff",
 	"defaultPodSysctls",
 	"endedContainerLogMaxAge",

@@ -71,6 +71,9 @@ func sliceLimits(l Limits, v2 bool) []systemd.Property {
 	}
 	shares := max(l.CPUShares, minShares)
 	out := []systemd.Property{prop("CPUQuotaPerSecUSec", quota), prop("TasksMax", pids)}
+	if l.CPUPeriod != 0 && l.CPUPeriod != defaultQuota {
+		out = append(out, prop("CPUQuotaPeriodUSec", l.CPUPeriod))
+	}
 	if v2 {
 		return append(out, prop("CPUWeight", WeightFromShares(shares)), prop("MemoryMax", memory), prop("MemorySwapMax", uint64(l.SwapBytes)),
 			prop("MemoryMin", uint64(l.MemoryMin)), prop("MemoryLow", uint64(l.MemoryLow)))

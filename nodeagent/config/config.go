@@ -65,6 +65,8 @@ type Config struct {
 	MemoryThrottlingFactor           Value            `json:"memoryThrottlingFactor"`
 	MemorySwap                       MemorySwap       `json:"memorySwap"`
 	PodPidsLimit                     int              `json:"podPidsLimit"`
+	CPUCFSQuota                      bool             `json:"cpuCFSQuota"`
+	CPUCFSQuotaPeriod                Value            `json:"cpuCFSQuotaPeriod"`
 	ContainerLogMaxSize              Value            `json:"containerLogMaxSize"`
 	ContainerLogMaxFiles             int              `json:"containerLogMaxFiles"`
 	EndedContainerLogMaxAge          Value            `json:"endedContainerLogMaxAge"`
@@ -208,6 +210,7 @@ func Default() Config {
 		UserNamespaces: UserNamespaces{IDsPerPod: userns.Unit},
 
 		DefaultPodSysctls: map[string]Value{}, CrashLoopBackOff: CrashLoopBackOff{MaxContainerRestartPeriod: "5m"},
+		CPUCFSQuota: true, CPUCFSQuotaPeriod: "100ms",
 
 		CPUManagerPolicy: "none", CPUManagerPolicyOptions: map[string]string{}, MemoryManagerPolicy: "None", ReservedMemory: []MemoryReservation{},
 		TopologyManagerPolicy: "none", TopologyManagerScope: "container", TopologyManagerPolicyOptions: map[string]string{},

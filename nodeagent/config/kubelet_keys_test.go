@@ -23,6 +23,9 @@ func TestParse_RefusesInvalidKubeletKeys(t *testing.T) {
 		`crashLoopBackOff: {maxContainerRestartPeriod: 0s}`:                 `crashLoopBackOff.maxContainerRestartPeriod: "0s"`,
 		`crashLoopBackOff: {maxContainerRestartPeriod: 301s}`:               `crashLoopBackOff.maxContainerRestartPeriod: "301s"`,
 		`crashLoopBackOff: {maxContainerRestartPeriod: 30}`:                 `crashLoopBackOff.maxContainerRestartPeriod: "30"`,
+		`cpuCFSQuotaPeriod: 0s`:                                             `cpuCFSQuotaPeriod: "0s"`,
+		`cpuCFSQuotaPeriod: 2s`:                                             `cpuCFSQuotaPeriod: "2s"`,
+		`cpuCFSQuotaPeriod: 1500us`:                                         `cpuCFSQuotaPeriod: "1500us"`,
 	} {
 		_, err := Parse([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -44,6 +47,9 @@ func TestConfigz_KubeletKeysKeepTheirValues(t *testing.T) {
 		{`crashLoopBackOff: {maxContainerRestartPeriod: 30s}`, func(k kubelet.KubeletConfiguration) string {
 			return fmt.Sprint(k.CrashLoopBackOff.MaxContainerRestartPeriod.Duration)
 		}, "30s"},
+		{`{cpuCFSQuota: false, cpuCFSQuotaPeriod: 10ms}`, func(k kubelet.KubeletConfiguration) string {
+			return fmt.Sprint(*k.CPUCFSQuota, k.CPUCFSQuotaPeriod.Duration)
+		}, "false 10ms"},
 	} {
 		parsed, err := Parse([]byte(c.text))
 		if err != nil {

@@ -87,6 +87,16 @@ func (c Config) ShutdownGrace() (time.Duration, error) {
 	return parseDuration("shutdownGracePeriod", c.ShutdownGracePeriod)
 }
 
+// QuotaPeriod returns the parsed CPUCFSQuotaPeriod. With whole milliseconds, every CPU limit is a whole number of
+// microseconds, so rounding cannot give a pod less than its containers, which cgroup v1 refuses.
+func (c Config) QuotaPeriod() (time.Duration, error) {
+	d, err := time.ParseDuration(string(c.CPUCFSQuotaPeriod))
+	if err != nil || d < time.Millisecond || d > time.Second || d%time.Millisecond != 0 {
+		return 0, fmt.Errorf("cpuCFSQuotaPeriod: %q is not a whole number of milliseconds from 1ms to 1s", c.CPUCFSQuotaPeriod)
+	}
+	return d, nil
+}
+
 // ThrottlingFactor returns the parsed MemoryThrottlingFactor. Zero disables throttling.
 func (c Config) ThrottlingFactor() (float64, error) {
 	f, err := strconv.ParseFloat(string(c.MemoryThrottlingFactor), 64)
@@ -152,5 +162,6 @@ func (c Config) validatePods(bad func(key, format string, args ...any)) error {
 	_, grace := c.ShutdownGrace()
 	_, factor := c.ThrottlingFactor()
 	_, restartDelay := c.MaxRestartDelay()
-	return errors.Join(hard, others, grace, factor, logSize, endedLogs, restartDelay)
+	_, quotaPeriod := c.QuotaPeriod()
+	return errors.Join(hard, others, grace, factor, logSize, endedLogs, restartDelay, quotaPeriod)
 }

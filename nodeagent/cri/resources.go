@@ -1,6 +1,7 @@
 package cri
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strconv"
@@ -16,7 +17,7 @@ import (
 )
 
 const (
-	quotaPeriod = 100000 // microseconds
+	quotaPeriod = 100000 // microseconds, by default
 	minQuota    = 1000   // microseconds, the kernel's least
 	minShares   = 2
 	maxShares   = 262144
@@ -73,11 +74,11 @@ func Shares(milli int64) uint64 {
 	return uint64(min(max(milli*1024/1000, minShares), maxShares))
 }
 
-func quota(milli int64) int64 {
+func quota(milli, period int64) int64 {
 	if milli == 0 {
 		return 0
 	}
-	return max(milli*quotaPeriod/1000, minQuota)
+	return max(milli*period/1000, minQuota)
 }
 
 // Host is what a container's share of it is reckoned against.
@@ -94,7 +95,12 @@ type Host struct {
 	Swap       int64 // bytes of it that Burstable containers share; 0: nobody swaps
 
 	SeccompDefault bool // containers without a profile have the runtime's
+
+	NoCPUQuota  bool  // CPU limits are not enforced
+	QuotaPeriod int64 // microseconds over which CPU limits are enforced; 0: 100 ms
 }
+
+func (h Host) period() int64 { return cmp.Or(h.QuotaPeriod, quotaPeriod) }
 
 // ContainerResources is a container's share of the host.
 func ContainerResources(pod *v1.Pod, c *v1.Container, h Host) *runtimeapi.LinuxContainerResources {
@@ -106,7 +112,10 @@ func ContainerResources(pod *v1.Pod, c *v1.Container, h Host) *runtimeapi.LinuxC
 	}
 	out.CpuShares = int64(Shares(cpuReq.MilliValue()))
 	if lim, ok := limits[v1.ResourceCPU]; ok {
-		out.CpuQuota, out.CpuPeriod = quota(lim.MilliValue()), quotaPeriod
+		out.CpuQuota, out.CpuPeriod = quota(lim.MilliValue(), h.period()), h.period()
+		if h.NoCPUQuota {
+			out.CpuQuota = -1 // With 0, a resized container would keep the quota that it started with.
+		}
 	}
 	if m, ok := limits[v1.ResourceMemory]; ok {
 		out.MemoryLimitInBytes = m.Value()
@@ -154,7 +163,10 @@ func (h Host) protected(qos v1.PodQOSClass, request int64) (least, low int64) {
 
 // PodLimits are those of the function PodLimits, with what this host adds to them.
 func (h Host) PodLimits(pod *v1.Pod) cgroups.Limits {
-	l := PodLimits(pod)
+	l := podLimits(pod, h.period())
+	if h.NoCPUQuota {
+		l.CPUQuota = 0
+	}
 	l.Pids, l.SwapBytes = h.PodPIDs, h.podSwapLimit(pod)
 	if h.Protect {
 		requests := resourcesum.Requests(pod, pods.SumOptions())
@@ -245,15 +257,17 @@ func unassigned(pod *v1.Pod) int64 {
 
 // PodLimits are the limits of a pod's cgroup: the most that may run at a time, where
 // every container has a limit, or the pod as a whole; and the requests as shares.
-func PodLimits(pod *v1.Pod) cgroups.Limits {
-	l := cgroups.Limits{CPUShares: minShares, CPUPeriod: quotaPeriod}
+func PodLimits(pod *v1.Pod) cgroups.Limits { return podLimits(pod, quotaPeriod) }
+
+func podLimits(pod *v1.Pod, period int64) cgroups.Limits {
+	l := cgroups.Limits{CPUShares: minShares, CPUPeriod: uint64(period)}
 	if QOS(pod) == v1.PodQOSBestEffort {
 		return l
 	}
 	requests, limits := resourcesum.Requests(pod, pods.SumOptions()), resourcesum.Limits(pod, pods.SumOptions())
 	l.CPUShares = Shares(requests.Cpu().MilliValue())
 	if limited(pod, v1.ResourceCPU) {
-		l.CPUQuota = quota(limits.Cpu().MilliValue())
+		l.CPUQuota = quota(limits.Cpu().MilliValue(), period)
 	}
 	if limited(pod, v1.ResourceMemory) {
 		l.MemoryBytes = limits.Memory().Value()

@@ -123,7 +123,7 @@ func cpuAndMemory(requests, limits v1.ResourceList) *runtimeapi.LinuxContainerRe
 		return nil
 	}
 	return &runtimeapi.LinuxContainerResources{CpuShares: int64(Shares(requests.Cpu().MilliValue())),
-		CpuQuota: quota(limits.Cpu().MilliValue()), CpuPeriod: quotaPeriod, MemoryLimitInBytes: limits.Memory().Value()}
+		CpuQuota: quota(limits.Cpu().MilliValue(), quotaPeriod), CpuPeriod: quotaPeriod, MemoryLimitInBytes: limits.Memory().Value()}
 }
 
 // allLongRunning are the main containers and sidecars.

@@ -63,6 +63,11 @@
 # cluster with the CIS profile, and no limit otherwise.
 #podPidsLimit: -1
 
+# Whether CPU limits are enforced, and over which period, from 1ms to 1s. Drain the node
+# before you change the period.
+#cpuCFSQuota: true
+#cpuCFSQuotaPeriod: 100ms
+
 # The size at which a container's log is rotated, and the number of log files per
 # container, including the current one.
 #containerLogMaxSize: 10Mi

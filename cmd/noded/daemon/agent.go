@@ -33,6 +33,8 @@ func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.ImageGC.HighPercent, c.ImageGC.LowPercent = cfg.ImageGCHighThresholdPercent, cfg.ImageGCLowThresholdPercent
 	c.ImageGC.MaxAge, _ = cfg.ImageMaxAge()
 	c.MaxRestartDelay, _ = cfg.MaxRestartDelay()
+	c.NoCPUQuota = !cfg.CPUCFSQuota
+	c.CPUQuotaPeriod, _ = cfg.QuotaPeriod()
 	c.Providers, _ = loadCredentialProviders(cfg) // Check reports the error; pods that need no credential provider still run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
 	return c

@@ -30,6 +30,8 @@ type Settings struct {
 	PodPidsLimit *int `json:"podPidsLimit,omitzero"`
 	// SystemReserved has the cpu, memory, ephemeral-storage and pid that are reserved for the host.
 	SystemReserved map[string]config.Value `json:"systemReserved,omitzero"`
+	// CPUCFSQuota enforces the CPU limits of containers.
+	CPUCFSQuota *bool `json:"cpuCFSQuota,omitzero"`
 
 	// EvictionHard has the amount that must stay available for each eviction signal.
 	EvictionHard map[string]config.Value `json:"evictionHard,omitzero"`
