@@ -44,6 +44,7 @@ var nodeKeysAfterFloor = []string{
 	"cpuCFSQuotaPeriod",
 	"crashLoopBackOff",
 	"defaultPodSysctls",
+	"enableSystemLogQuery",
 	"endedContainerLogMaxAge",
 	"endedContainerLogMaxSize",
 	"imageGCHighThresholdPercent",

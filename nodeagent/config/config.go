@@ -137,6 +137,8 @@ type Config struct {
 
 	// EnableSystemLogHandler serves /var/log at /logs/, like the kubelet setting of that name.
 	EnableSystemLogHandler bool `json:"enableSystemLogHandler"`
+	// EnableSystemLogQuery also serves the journal there, like the kubelet setting of that name.
+	EnableSystemLogQuery bool `json:"enableSystemLogQuery"`
 
 	// Doubts is what the file says and this configuration does without. The first release ran
 	// with such files: a node that is one goes on, and a host is not made a node with it.
@@ -340,6 +342,9 @@ func (c Config) validate() error {
 	port("network.vxlanPort", c.Network.VXLANPort)
 	if m := c.Network.MTU; m != 0 && (m < 576 || m > 65535) {
 		bad("network.mtu", "%d is not 0 or 576 to 65535", m)
+	}
+	if c.EnableSystemLogQuery && !c.EnableSystemLogHandler {
+		bad("enableSystemLogQuery", "it has no effect without enableSystemLogHandler: set both to the same value")
 	}
 	if c.MaxPods < 1 {
 		bad("maxPods", "%d is less than 1", c.MaxPods)

@@ -26,6 +26,7 @@ func TestParse_RefusesInvalidKubeletKeys(t *testing.T) {
 		`cpuCFSQuotaPeriod: 0s`:                                             `cpuCFSQuotaPeriod: "0s"`,
 		`cpuCFSQuotaPeriod: 2s`:                                             `cpuCFSQuotaPeriod: "2s"`,
 		`cpuCFSQuotaPeriod: 1500us`:                                         `cpuCFSQuotaPeriod: "1500us"`,
+		`{enableSystemLogQuery: true, enableSystemLogHandler: false}`:       `enableSystemLogQuery: it has no effect`,
 	} {
 		_, err := Parse([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -50,6 +51,7 @@ func TestConfigz_KubeletKeysKeepTheirValues(t *testing.T) {
 		{`{cpuCFSQuota: false, cpuCFSQuotaPeriod: 10ms}`, func(k kubelet.KubeletConfiguration) string {
 			return fmt.Sprint(*k.CPUCFSQuota, k.CPUCFSQuotaPeriod.Duration)
 		}, "false 10ms"},
+		{`enableSystemLogQuery: true`, func(k kubelet.KubeletConfiguration) string { return fmt.Sprint(*k.EnableSystemLogQuery) }, "true"},
 	} {
 		parsed, err := Parse([]byte(c.text))
 		if err != nil {

@@ -58,6 +58,7 @@ type Config struct {
 	Routes []hostapi.Handler
 
 	DisableSystemLogs bool              // /logs/ is not served
+	SystemLogQuery    bool              // /logs/?query= reads the journal
 	Security          security.Settings // selects the TLS versions and cipher suites
 
 	Logger *slog.Logger
@@ -72,6 +73,7 @@ type Server struct {
 	mux  *http.ServeMux
 
 	checkpointing chan struct{} // full while one is written
+	logQueries    chan struct{} // has an element for each running log query
 }
 
 // New checks the configuration and makes a Server that is not serving yet.
@@ -112,6 +114,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.TokenClient = cfg.Client
 	}
 	s := &Server{cfg: cfg, log: cfg.Logger, auth: newAuthenticator(cfg.ClientCAs, cfg.TokenClient), az: newAuthorizer(cfg.Client, cfg.NodeName), checkpointing: make(chan struct{}, 1)}
+	s.logQueries = make(chan struct{}, maxLogQueries)
 	s.routes()
 	return s, nil
 }
@@ -141,7 +144,7 @@ func (s *Server) routes() {
 	m.HandleFunc("GET /healthz/", s.healthz)
 	m.HandleFunc("GET /configz", s.configz)
 	if !s.cfg.DisableSystemLogs {
-		m.Handle("GET /logs/", http.StripPrefix("/logs/", http.FileServer(http.Dir(s.cfg.LogDir))))
+		m.HandleFunc("GET /logs/", s.systemLogs)
 	}
 	for path, h := range s.cfg.Handlers {
 		m.Handle(path, h)

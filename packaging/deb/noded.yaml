@@ -250,5 +250,8 @@
 # Serves the files in /var/log at /logs/ of the node's API. `kubectl logs` does not need it.
 #enableSystemLogHandler: true
 
+# Also answers queries of the host's journal at /logs/?query=SERVICE.
+#enableSystemLogQuery: false
+
 # debug, info, warn or error.
 #logLevel: info

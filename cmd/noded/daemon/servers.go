@@ -18,7 +18,7 @@ func (d *daemon) servers(routes []hostapi.Handler) (feature.List, error) {
 		NodeName: d.node.Name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.api.dedicated.accessReviews, TokenClient: d.api.dedicated.tokenReviews,
 		Certificate: d.certs.Serving.Certificate, ClientCAs: d.certs.CAs.Roots,
 		Healthy: d.agent.Healthy, Gatherer: d.metrics, StateDir: cfg.StateDir, Routes: routes, Logger: d.node.Log,
-		DisableSystemLogs: !cfg.EnableSystemLogHandler, Security: d.security,
+		DisableSystemLogs: !cfg.EnableSystemLogHandler, SystemLogQuery: cfg.EnableSystemLogQuery, Security: d.security,
 		Configz: func() any {
 			return hardening.WithProfile(d.node.Config(), d.security).Configz(string(d.agent.CgroupDriver()), d.agent.PodLogsDir())
 		},

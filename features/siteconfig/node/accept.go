@@ -16,6 +16,7 @@ type Check func(config.Config) error
 var relatedKeys = [][]string{
 	{"evictionHard", "evictionSoft", "evictionSoftGracePeriod"},
 	{"imageGCHighThresholdPercent", "imageGCLowThresholdPercent"},
+	{"enableSystemLogHandler", "enableSystemLogQuery"},
 }
 
 // accept returns base with those changes towards target that add no problem to the ones that the host has already.

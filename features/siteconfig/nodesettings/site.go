@@ -88,6 +88,8 @@ type Settings struct {
 
 	// EnableSystemLogHandler serves the files in /var/log at /logs/ of the node's API.
 	EnableSystemLogHandler *bool `json:"enableSystemLogHandler,omitzero"`
+	// EnableSystemLogQuery serves the host's journal at /logs/?query=SERVICE of the node's API.
+	EnableSystemLogQuery *bool `json:"enableSystemLogQuery,omitzero"`
 	// LogLevel is debug, info, warn or error.
 	LogLevel *string `json:"logLevel,omitzero" enum:"debug,info,warn,error"`
 }
