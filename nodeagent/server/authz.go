@@ -54,6 +54,8 @@ func subresources(path string) []string {
 		return []string{"healthz", "proxy"}
 	case under("/configz"):
 		return []string{"configz", "proxy"}
+	case under("/statusz"):
+		return []string{"statusz", "proxy"}
 	}
 	return []string{"proxy"}
 }

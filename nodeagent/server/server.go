@@ -72,6 +72,8 @@ type Server struct {
 	az   *authorizer
 	mux  *http.ServeMux
 
+	started time.Time
+
 	checkpointing chan struct{} // full while one is written
 	logQueries    chan struct{} // has an element for each running log query
 }
@@ -115,6 +117,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, log: cfg.Logger, auth: newAuthenticator(cfg.ClientCAs, cfg.TokenClient), az: newAuthorizer(cfg.Client, cfg.NodeName), checkpointing: make(chan struct{}, 1)}
 	s.logQueries = make(chan struct{}, maxLogQueries)
+	s.started = time.Now()
 	s.routes()
 	return s, nil
 }
@@ -143,6 +146,7 @@ func (s *Server) routes() {
 	m.HandleFunc("GET /healthz", s.healthz)
 	m.HandleFunc("GET /healthz/", s.healthz)
 	m.HandleFunc("GET /configz", s.configz)
+	m.HandleFunc("GET /statusz", s.statusz)
 	if !s.cfg.DisableSystemLogs {
 		m.HandleFunc("GET /logs/", s.systemLogs)
 	}
