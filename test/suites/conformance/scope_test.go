@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"os"
+	"strings"
+	"testing"
+)
 
 func TestNonConformanceFilter_SelectsRunnableTests(t *testing.T) {
 	isOther := nonConformanceFilter(environment{})
@@ -39,6 +43,44 @@ func TestNonConformanceFilter_NeedsEveryPrerequisite(t *testing.T) {
 	for e, want := range map[environment]bool{{ceph: true}: false, {snapshots: true}: false, {ceph: true, snapshots: true}: true} {
 		if got := nonConformanceFilter(e)(name); got != want {
 			t.Errorf("%+v: got %v, want %v", e, got, want)
+		}
+	}
+}
+
+func TestNonConformanceFilter_FollowsTheClustersSettings(t *testing.T) {
+	const (
+		gated = "[sig-node] Probes [FeatureGate:H2CContainerProbe] [Alpha] [Feature:OffByDefault] [FeatureGate:PodLevelResources]"
+		query = "[sig-node] kubelet [Feature:NodeLogQuery] should return the kubelet logs since the current date and time"
+	)
+	withH2C := enabledGates(map[string]bool{"H2CContainerProbe": true})
+	for _, c := range []struct {
+		name string
+		e    environment
+		want bool
+	}{
+		{name: gated},
+		{name: gated, e: environment{gates: enabledGates(map[string]bool{"PodLevelResources": true})}},
+		{name: gated, e: environment{gates: enabledGates(map[string]bool{"H2CContainerProbe": true, "PodLevelResources": false})}},
+		{name: gated, e: environment{gates: withH2C}, want: true},
+		{name: gated + " [Flaky]", e: environment{gates: withH2C}},
+		{name: query},
+		{name: query, e: environment{logQuery: true}, want: true},
+	} {
+		if got := nonConformanceFilter(c.e)(c.name); got != c.want {
+			t.Errorf("%s with %+v: got %v, want %v", c.name, c.e, got, c.want)
+		}
+	}
+}
+
+func TestHasGatesOf_DefaultGatesLiftNoExclusion(t *testing.T) {
+	recorded, err := os.ReadFile("zz_upstream.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defaults := environment{gates: enabledGates(nil)}
+	for line := range strings.Lines(string(recorded)) {
+		if defaults.hasGatesOf(line) {
+			t.Errorf("the default gates lift the exclusion of %s", line)
 		}
 	}
 }

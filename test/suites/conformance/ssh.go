@@ -17,8 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/harness/testbed"
 )
 
-// kubeletUnit matches the commands with which upstream's tests stop and start the node agent.
-var kubeletUnit = regexp.MustCompile(`(systemctl \w+) kubelet\b`)
+// kubeletUnit matches the commands with which upstream's tests stop and start the node agent, and read its journal.
+var kubeletUnit = regexp.MustCompile(`(systemctl \w+|--output=short-precise -u) kubelet\b`)
 
 // serveSSH answers on port 22 of each host until ctx ends, for the upstream tests that run commands on nodes. It writes
 // the only key that it accepts to keyFile.
