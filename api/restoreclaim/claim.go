@@ -54,7 +54,8 @@ func MayBind(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) b
 	return Token(claim) == "" || pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim.UID
 }
 
-// Unbind makes a PVC request a new volume. It removes the reference to an earlier restore.
+// Unbind makes a PVC request a new volume from one of Tripod's drivers. It removes the reference to an earlier restore,
+// and the VolumeAttributesClass, with which these drivers provision nothing.
 func Unbind(claim *corev1.PersistentVolumeClaim) {
 	if Token(claim) != "" {
 		claim.Spec.DataSource, claim.Spec.DataSourceRef = nil, nil
@@ -62,7 +63,7 @@ func Unbind(claim *corev1.PersistentVolumeClaim) {
 	if class := claim.Spec.StorageClassName; class != nil && *class == "" { // Only a StorageClass provides new volumes.
 		claim.Spec.StorageClassName = nil
 	}
-	claim.Spec.VolumeName, claim.Spec.Selector = "", nil
+	claim.Spec.VolumeName, claim.Spec.Selector, claim.Spec.VolumeAttributesClassName = "", nil, nil
 	claim.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending}
 	for _, key := range []string{volume.AnnBindCompleted, volume.AnnBoundByController, volume.AnnSelectedNode} {
 		delete(claim.Annotations, key)

@@ -52,6 +52,7 @@ func (p *Plan) UseBackup(set sitebackup.Set, saved, live *State, options Options
 			step.note("to get the older data of the backup instead, add --skip-trash")
 		case hasData && (isWaiting || step.Action == Create && !step.bindsRetainedVolume()):
 			step.volume, step.trashed, step.Warning, step.Note = nil, nil, "", "its volume is filled from the backup"
+			step.noteLostAttributesClass()
 			step.warnOfNewerData(saved, live)
 			targets = append(targets, sitebackup.RestoreTarget{From: source.Claim, To: source.Claim})
 		case hasData && step.Action != Skip:

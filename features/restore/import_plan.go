@@ -355,6 +355,7 @@ func (p *importPlanner) convert(s *Step) []*object {
 		deleteKeys(section(s.saved, "metadata", "annotations"), "storageclass.kubernetes.io/is-default-class",
 			"storageclass.beta.kubernetes.io/is-default-class")
 	}
+	p.warnOfTemplateAttributes(s)
 	return p.classesOfTemplates(s.saved)
 }
 

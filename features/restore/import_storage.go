@@ -93,14 +93,22 @@ func classOf(claim *object) string {
 	return cmp.Or(claim.GetAnnotations()[corev1.BetaStorageClassAnnotation], text(claim, "spec", "storageClassName"))
 }
 
+// claimTemplates returns the PVC templates of a workload. It has an empty one for each pod volume that is not ephemeral.
+func claimTemplates(o *object) (templates []*object) {
+	for _, template := range items(o, "spec", "volumeClaimTemplates") {
+		templates = append(templates, &object{Object: template})
+	}
+	for _, volume := range items(podTemplate(o), "spec", "volumes") {
+		templates = append(templates, &object{Object: section(&object{Object: volume}, "ephemeral", "volumeClaimTemplate")})
+	}
+	return templates
+}
+
 // classesOfTemplates maps the classes of the PVCs that a controller will create for a workload or a custom resource.
 func (p *importPlanner) classesOfTemplates(o *object) (classes []*object) {
 	var names []string
-	for _, template := range items(o, "spec", "volumeClaimTemplates") {
-		names = append(names, classOf(&object{Object: template}))
-	}
-	for _, volume := range items(podTemplate(o), "spec", "volumes") {
-		names = append(names, classOf(&object{Object: section(&object{Object: volume}, "ephemeral", "volumeClaimTemplate")}))
+	for _, template := range claimTemplates(o) {
+		names = append(names, classOf(template))
 	}
 	if !isKubernetesGroup(o.GroupVersionKind().Group) {
 		walkStrings(field(o, "spec"), func(key, name string) {
@@ -128,6 +136,10 @@ func (p *importPlanner) convertClaim(s *Step) []*object {
 	if !mapping.KeepsVolumes {
 		deleteKeys(spec, "volumeName", "selector")
 	}
+	if name := p.infeasibleAttributesClass(s.saved); name != "" {
+		delete(spec, "volumeAttributesClassName")
+		s.warn("it loses the VolumeAttributesClass %s, which its new provisioner cannot apply: remove that from its manifest too", name)
+	}
 	if volume != nil {
 		deleteKeys(spec, "dataSource", "dataSourceRef")
 		annotate(s.saved, dataSourceKey, dataLocation(volume))
@@ -138,6 +150,35 @@ func (p *importPlanner) convertClaim(s *Step) []*object {
 		s.warn("a local volume cannot serve several nodes, so it stays Pending: map its class to shared storage, or use --keep-volumes")
 	}
 	return needed
+}
+
+// infeasibleAttributesClass returns the VolumeAttributesClass of a PVC or a PVC template if its StorageClass is mapped to a
+// provisioner that would refuse it, and otherwise "".
+func (p *importPlanner) infeasibleAttributesClass(claim *object) string {
+	name := text(claim, "spec", "volumeAttributesClassName")
+	if name == "" {
+		return ""
+	}
+	mapping, _ := p.mapClass(classOf(claim))
+	if mapping.Target == "" {
+		return ""
+	}
+	provisioner := text(p.classes[mapping.Target], "provisioner")
+	class := cmp.Or(p.own[objectKey{Ref: Ref{kindAttributesClass, name}}], p.old.get("", kindAttributesClass, name))
+	if class != nil && text(class, "driverName") == provisioner && !isOwnDriver(provisioner) {
+		return ""
+	}
+	return name
+}
+
+// warnOfTemplateAttributes leaves the templates unchanged, because a StatefulSet could not be updated to its manifest again.
+func (p *importPlanner) warnOfTemplateAttributes(s *Step) {
+	for _, template := range claimTemplates(s.saved) {
+		if name := p.infeasibleAttributesClass(template); name != "" {
+			s.warn("its new PVCs stay Pending, because their provisioner cannot apply the VolumeAttributesClass %s: "+
+				"create it again without volumeAttributesClassName", name)
+		}
+	}
 }
 
 // convertVolume reserves a PV for the new PVC. Both clusters now refer to its data, so this one must not delete it.

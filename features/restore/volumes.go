@@ -10,6 +10,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	storagevolume "k8s.io/component-helpers/storage/volume"
+
+	"github.com/tripod-cluster/tripod/api/cephapi"
+	"github.com/tripod-cluster/tripod/api/disks"
 )
 
 var volumeResource = corev1.SchemeGroupVersion.WithResource("persistentvolumes")
@@ -21,6 +24,9 @@ func volumeName(o *object) string {
 	}
 	return text(o, "spec", "volumeName")
 }
+
+// isOwnDriver reports whether a CSI driver is one of Tripod's, which support no VolumeAttributesClass.
+func isOwnDriver(name string) bool { return name == disks.Driver || name == cephapi.Driver }
 
 func (s *State) volumeNames() []string {
 	var names []string
@@ -83,6 +89,10 @@ func (s *Step) planVolume(saved, live *State) {
 		s.Warning = fmt.Sprintf("its volume %s now belongs to PVC %s/%s, so it stays Pending: release that volume, or delete this PVC and create a new one", name, is.Spec.ClaimRef.Namespace, is.Spec.ClaimRef.Name)
 	case was != nil && was.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete:
 		delete(section(s.toCreate, "spec"), "volumeName")
+		if csi := was.Spec.CSI; csi != nil && isOwnDriver(csi.Driver) { // The class had no effect, and would prevent provisioning.
+			s.noteLostAttributesClass()
+			delete(section(s.toCreate, "spec"), "volumeAttributesClassName")
+		}
 		s.Warning = fmt.Sprintf("its volume %s was deleted, so it gets a new volume without the old data: "+
 			"if a backup set has that, delete the PVC and its pods, and run `controld backup restore SET -n %s --pvc %s`",
 			name, text(s.toCreate, "metadata", "namespace"), text(s.toCreate, "metadata", "name"))
@@ -91,6 +101,13 @@ func (s *Step) planVolume(saved, live *State) {
 		}
 	default:
 		s.Warning = fmt.Sprintf("PersistentVolume %s is missing, but its data may still exist, so the PVC stays Pending: create that PersistentVolume again, or delete this PVC and create a new one", name)
+	}
+}
+
+// noteLostAttributesClass is for a PVC that gets a new volume from one of Tripod's drivers.
+func (s *Step) noteLostAttributesClass() {
+	if name := text(s.saved, "spec", "volumeAttributesClassName"); name != "" {
+		s.note("it loses the VolumeAttributesClass %s, which had no effect", name)
 	}
 }
 
