@@ -16,7 +16,7 @@ type SiteConfig struct {
 	// AuditWebhook is the path of a kubeconfig for a server that also receives the audit events, in batches. Events that it
 	// does not accept are dropped after several retries.
 	AuditWebhook string `json:"auditWebhook,omitempty" file:"kubeconfig"`
-	// FeatureGates has the Kubernetes feature gates by name, for the whole controld process.
+	// FeatureGates has the Kubernetes feature gates by name. A setting that Tripod would not follow is refused.
 	FeatureGates map[string]bool `json:"featureGates,omitempty"`
 	// RuntimeConfig enables or disables API versions: `GROUP/VERSION`, `api/all`, `api/ga`, `api/beta` or `api/alpha`.
 	RuntimeConfig map[string]bool `json:"runtimeConfig,omitempty"`

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -41,7 +42,7 @@ the site, and says if a line in the file does not apply.`,
 				}
 			}
 			if check {
-				return daemon.CheckConfig(effective.Config, path)
+				return errors.Join(daemon.CheckConfig(effective.Config, path), checkGates(c.ErrOrStderr(), effective))
 			}
 			if err := yamlfile.CheckFiles(path); err != nil {
 				return err
@@ -60,6 +61,20 @@ the site, and says if a line in the file does not apply.`,
 	c.Flags().BoolVar(&check, "check", false, "only validate the file: print nothing, and fail if it is invalid")
 	c.AddCommand(configExportCommand(f), configDiffCommand(f), configApplyCommand(f), configSchemaCommand())
 	return c
+}
+
+// checkGates refuses the feature gates that Tripod would not follow. If the cluster already has them, it only warns,
+// because a reload begins with this check, and must remain possible for the other keys.
+func checkGates(warnings io.Writer, effective siteconfig.Effective) error {
+	const key = "featureGates"
+	err := daemon.CheckIgnoredGates(effective.Config)
+	_, identityErr := peer.ReadIdentity(effective.Config.StateDir)
+	isNew := errors.Is(identityErr, peer.NoIdentity) || !effective.Stored.Get(key).Equal(effective.Wanted.Get(key))
+	if err == nil || isNew {
+		return err
+	}
+	fmt.Fprintf(warnings, "warning: %v\n", err)
+	return nil
 }
 
 // annotatedConfig returns the configuration as YAML, with a comment before each key whose value has an origin to explain.

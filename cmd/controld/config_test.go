@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/api/peer"
+	"github.com/tripod-cluster/tripod/api/siteconfig"
 )
 
 func TestConfigCheck_RejectsWhatTheDaemonRefuses(t *testing.T) {
@@ -39,6 +40,36 @@ func TestConfigCheck_RejectsWhatTheDaemonRefuses(t *testing.T) {
 	}
 }
 
+func TestCheckGates_OnlyWarnsOfGatesThatTheClusterHas(t *testing.T) {
+	const want = "EventedPLEG=true has no effect"
+	gates := siteconfig.Settings{"featureGates": {Value: []byte(`{"EventedPLEG":true}`)}}
+	for name, c := range map[string]struct {
+		isPeer, isRefused bool
+		stored            siteconfig.Settings
+	}{
+		"before init":  {stored: gates, isRefused: true},
+		"edited":       {isPeer: true, isRefused: true},
+		"already used": {isPeer: true, stored: gates},
+	} {
+		t.Run(name, func(t *testing.T) {
+			effective := siteconfig.Effective{
+				Config:     peer.Config{StateDir: t.TempDir(), FeatureGates: map[string]bool{"EventedPLEG": true}},
+				Resolution: siteconfig.Resolution{Stored: c.stored, Wanted: gates},
+			}
+			if c.isPeer {
+				if err := peer.WriteIdentity(effective.Config.StateDir, peer.Identity{Address: "192.0.2.1"}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			var warnings strings.Builder
+			err := checkGates(&warnings, effective)
+			if refuses := err != nil && strings.Contains(err.Error(), want); refuses != c.isRefused || strings.Contains(warnings.String(), want) == c.isRefused {
+				t.Errorf("got %v and the warning %q, want isRefused=%t and a warning otherwise", err, &warnings, c.isRefused)
+			}
+		})
+	}
+}
+
 func runConfig(path string, flags ...string) error {
 	c := root()
 	c.SetOut(io.Discard)
@@ -50,6 +81,12 @@ func TestConfig_RejectsIgnoredKeysAndAMissingFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "controld.yaml")
 	if err := runConfig(path, "--check"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want an error for the missing file", err)
+	}
+	if err := os.WriteFile(path, []byte("stateDir: "+t.TempDir()+"\nfeatureGates: {EventedPLEG: true}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := runConfig(path, "--check"); err == nil || !strings.Contains(err.Error(), "EventedPLEG=true has no effect") {
+		t.Errorf("got %v, want an error for the ignored gate", err)
 	}
 	for _, text := range []string{" apiPort: 6443\nsnapshotKeep: 3", "logLevel: info\n---\nsnapshotKeep: 3"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

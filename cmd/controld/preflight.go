@@ -50,9 +50,11 @@ func preflightCommand(global *flags) *cobra.Command {
 				return err
 			}
 			if joinLine != "" {
-				o.Config = withoutMissingKeys(o.Config)
+				err = global.checkEnrollment(withoutMissingKeys(o.Config))
+			} else {
+				err = global.checkInit(o.Config, o.EmulatedVersion)
 			}
-			if err := global.checkInit(o.Config, o.EmulatedVersion); err != nil {
+			if err != nil {
 				report = append(report, health.CheckConfiguration.Fail(strings.ReplaceAll(err.Error(), "\n", "; "), "correct controld.yaml or the file that it names"))
 			}
 			return report.Print(c.OutOrStdout(), cli.Format(c))

@@ -10,6 +10,7 @@ import (
 	kubeoptions "k8s.io/kubernetes/pkg/kubeapiserver/options"
 
 	"github.com/tripod-cluster/tripod/controlplane/apiserver/internal/configfiles"
+	"github.com/tripod-cluster/tripod/controlplane/featuregates"
 	"github.com/tripod-cluster/tripod/internal/host/inputlimit"
 	"github.com/tripod-cluster/tripod/internal/host/yamlfile"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
@@ -53,6 +54,14 @@ func (o Options) CheckContents() error {
 		checkFile("auditWebhook", o.AuditWebhook, configfiles.CheckWebhook),
 		o.checkAdmission(),
 	)
+}
+
+// CheckIgnoredGates reports the feature gates that a cluster of this version would not follow. The server starts with them.
+func (o Options) CheckIgnoredGates(minor kubeversion.Minor) error {
+	if len(o.FeatureGates) == 0 {
+		return nil
+	}
+	return featuregates.Check(o.FeatureGates, Support(minor))
 }
 
 // CheckIgnored reports the parts of the files that the server would silently ignore.

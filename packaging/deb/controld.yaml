@@ -71,8 +71,8 @@
 
 # Kubernetes feature gates and API versions (GROUP/VERSION, api/all, api/ga, api/beta or
 # api/alpha), for example {MutatingAdmissionPolicy: false} and
-# {resource.k8s.io/v1beta1: true}. Unknown names are rejected. Files need absolute paths
-# and must be readable by the user controld. See
+# {resource.k8s.io/v1beta1: true}. Unknown names and unsupported gates are rejected.
+# Files need absolute paths and must be readable by the user controld. See
 # /usr/share/doc/controld/docs/reference/api.md.
 #featureGates: {}
 #runtimeConfig: {}

@@ -45,12 +45,27 @@ func CheckConfigForEnrollment(cfg peer.Config, path string) error {
 }
 
 // CheckConfigForInit is like CheckConfigForEnrollment for a new cluster, which may emulate an earlier Kubernetes version.
+// It also refuses the feature gates that the new cluster would not follow.
 func CheckConfigForInit(cfg peer.Config, path, emulatedVersion string) error {
 	minor, err := kubeversion.Parse(emulatedVersion)
 	if err != nil || kubeversion.CheckPeer(kubeversion.Built, minor) != nil {
-		return CheckConfigForEnrollment(cfg, path) // The version is unset, or the command rejects it.
+		minor = clusterversion.LoadCopy(cfg.StateDir) // The version is unset, or the command rejects it.
 	}
-	return checkForEnrollment(cfg, path, minor)
+	return errors.Join(checkForEnrollment(cfg, path, minor), checkGatesForInit(cfg, minor))
+}
+
+// CheckIgnoredGates reports the feature gates that this host's cluster would not follow. They do not prevent a start,
+// because earlier releases accepted them.
+func CheckIgnoredGates(cfg peer.Config) error {
+	return apiOptions(cfg).CheckIgnoredGates(clusterversion.LoadCopy(cfg.StateDir))
+}
+
+// checkGatesForInit accepts the gates of a host that is already a peer, so that `controld init` can be repeated.
+func checkGatesForInit(cfg peer.Config, minor kubeversion.Minor) error {
+	if _, err := peer.ReadIdentity(cfg.StateDir); errors.Is(err, peer.NoIdentity) {
+		return apiOptions(cfg).CheckIgnoredGates(minor)
+	}
+	return nil
 }
 
 // CheckFeatureGates returns an error if a peer of a cluster with this Kubernetes version would refuse the feature gates.
@@ -163,7 +178,7 @@ func configFeature(p *feature.Peer, o Options) feature.Feature {
 	return feature.Feature{Check: func(_ context.Context, s *peer.Status) []health.Warning {
 		code, effect := health.PeerConfigInvalid, "will fail at its next start"
 		if cfg, err := o.Load(); err == nil && checkStart(cfg) == nil {
-			if checkIgnored(cfg, o.ConfigPath) == nil {
+			if checkIgnored(cfg, o.ConfigPath) == nil && CheckIgnoredGates(cfg) == nil {
 				return nil
 			}
 			code, effect = health.PeerConfigIgnored, "ignores a part of its configuration"

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/api/siteconfig"
@@ -36,7 +37,7 @@ func (p *Peer) settingsFeature(o Options, secrets *secretstore.Store) feature.Fe
 		Ready: local.Readiness.Ready, Waiting: local.Readiness.Waiting, HasLeader: func() bool { return local.Readiness.CheckLeader() == nil },
 		Encrypts:       func() bool { return local.Security().Hardened() },
 		Check:          checkSettings,
-		CheckIgnored:   func(cfg peer.Config) error { cfg.EncryptionConfig = ""; return checkIgnored(cfg, "") },
+		CheckIgnored:   checkIgnoredSettings,
 		CheckNextStart: func() error { return o.checkNextStart(local) },
 		SetDefaultPool: func(ctx context.Context, addresses []string, onlyIfMissing bool) error {
 			return addresspool.SetDefault(ctx, p.api, addresses, onlyIfMissing)
@@ -45,6 +46,12 @@ func (p *Peer) settingsFeature(o Options, secrets *secretstore.Store) feature.Fe
 	f := p.settings.Feature()
 	f.Tasks = append(f.Tasks, feature.Task{Name: "reload", Run: func(ctx context.Context) error { return p.followReloads(ctx, o) }})
 	return f
+}
+
+// checkIgnoredSettings reports the site's settings that would have no effect.
+func checkIgnoredSettings(cfg peer.Config) error {
+	cfg.EncryptionConfig = "" // It belongs to the host.
+	return errors.Join(checkIgnored(cfg, ""), CheckIgnoredGates(cfg))
 }
 
 func (p *Peer) followReloads(ctx context.Context, o Options) error {

@@ -20,5 +20,5 @@ func CheckSiteSettingsForInit(cfg peer.Config, emulatedVersion string) error {
 		return err
 	}
 	cfg = withoutPendingFiles(cfg)
-	return errors.Join(checkSettings(cfg), checkIgnored(cfg, ""))
+	return errors.Join(checkSettings(cfg), checkIgnored(cfg, ""), checkGatesForInit(cfg, minor))
 }

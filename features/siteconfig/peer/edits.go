@@ -90,6 +90,11 @@ func (m *Manager) takeFile(file siteconfig.HostFile) error {
 	if err := errors.Join(lineErrors(after.Edits), m.check(before.Stored, after.Wanted)); err != nil {
 		return err
 	}
+	if changed := before.Wanted.Changed(after.Wanted); len(changed) > 0 {
+		if err := m.withInstalled(after.Wanted.Only(changed...), m.deps.CheckIgnored); err != nil {
+			return err
+		}
+	}
 	for key := range before.lines {
 		if _, isKept := lines[key]; !isKept && after.Wanted[key].Value != nil {
 			m.log.Warn("a key that was removed from controld.yaml keeps the site's value; write its default to reset it", "key", key)

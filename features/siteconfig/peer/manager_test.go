@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -216,6 +217,36 @@ func TestReloadIfEdited_TakesAnEditMadeDuringTheStart(t *testing.T) {
 	s.converge()
 	if got := b.config().BackupKeep; got != 5 {
 		t.Errorf("got backupKeep %d on the other peer, want 5", got)
+	}
+}
+
+func TestIgnoredSetting_IsRefusedOnlyWhenItIsNew(t *testing.T) {
+	s := newSite(t, t)
+	h := s.add(map[string]string{"featureGates": "{Old: true}"})
+	s.startAll()
+	errIgnored := errors.New("the gate has no effect")
+	h.process.deps.CheckIgnored = func(c peer.Config) error {
+		if len(c.FeatureGates) > 0 {
+			return errIgnored
+		}
+		return nil
+	}
+	h.edit("backupKeep", "5")
+	must(t, h.process.Reload(t.Context()))
+
+	_, changeErr := h.process.change(t.Context(), siteconfig.Settings{"featureGates": {Value: []byte(`{"New":true}`)}})
+	h.edit("featureGates", "{New: true}")
+	for _, err := range []error{changeErr, h.process.Reload(t.Context())} {
+		if err == nil || err.Error() != errIgnored.Error() {
+			t.Errorf("got %v for a new gate, want %v", err, errIgnored)
+		}
+	}
+
+	h.edit("featureGates", "{}")
+	must(t, h.process.Reload(t.Context()))
+	s.converge()
+	if got := h.config(); got.BackupKeep != 5 || len(got.FeatureGates) > 0 {
+		t.Errorf("got backupKeep %d and the gates %v, want 5 and none", got.BackupKeep, got.FeatureGates)
 	}
 }
 

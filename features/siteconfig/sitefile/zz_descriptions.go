@@ -80,7 +80,7 @@ var descriptions = map[string]string{
 	"peer.SiteConfig.DisableAdmissionPlugins":                "The default admission plugins to disable. NodeRestriction is always enabled.",
 	"peer.SiteConfig.ElectionTimeout":                        "The time without heartbeats before the peers replace a failed leader, from `750ms` to `5s`. A leader that may only be busy gets 5 s, or twice this value if that is longer.",
 	"peer.SiteConfig.EnableAdmissionPlugins":                 "The admission plugins to enable in addition to the default ones.",
-	"peer.SiteConfig.FeatureGates":                           "The Kubernetes feature gates by name, for the whole controld process.",
+	"peer.SiteConfig.FeatureGates":                           "The Kubernetes feature gates by name. A setting that Tripod would not follow is refused.",
 	"peer.SiteConfig.LDAP":                                   "The LDAP server or Active Directory against which `kubectl tripod login` checks passwords.",
 	"peer.SiteConfig.MaxMutatingRequestsInFlight":            "The second part of the limit on concurrent requests, from 1 to 100000.",
 	"peer.SiteConfig.MaxRequestsInFlight":                    "A limit on a peer's concurrent requests, from 1 to 100000. API Priority and Fairness divides the sum of this key and `maxMutatingRequestsInFlight`.",
