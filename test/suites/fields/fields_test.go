@@ -16,7 +16,11 @@ import (
 	"testing"
 
 	v1 "k8s.io/api/core/v1"
+	utilfeature "k8s.io/apiserver/pkg/util/feature"
+	"k8s.io/component-base/featuregate"
+	_ "k8s.io/kubernetes/pkg/features" // It registers the feature gates.
 
+	"github.com/tripod-cluster/tripod/controlplane/featuregates"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
 )
 
@@ -203,28 +207,41 @@ func (w *entry) check(t *testing.T, src *sourceCache, field string, path []int) 
 		if !strings.Contains(s.stringLiterals, m[2]) {
 			return fmt.Errorf("%s does not say %q", m[1], m[2])
 		}
+	case "gated":
+		if featuregates.Verdicts[w.verdictDetail] != featuregates.Missing {
+			return fmt.Errorf("the feature gate %q is not refused", w.verdictDetail)
+		}
+		if utilfeature.DefaultFeatureGate.Enabled(featuregate.Feature(w.verdictDetail)) {
+			return fmt.Errorf("the feature gate %s is on by default", w.verdictDetail)
+		}
 	case "none":
 		if len(strings.Fields(w.verdictDetail)) < 4 {
 			return fmt.Errorf("say why it has no effect")
 		}
 	default:
-		return fmt.Errorf("%q is not one of done, refused, told, says, none", w.verdict)
+		return fmt.Errorf("%q is not one of done, gated, refused, told, says, none", w.verdict)
 	}
 	return nil
 }
 
 func TestFields_AllHaveEntries(t *testing.T) {
 	all, src := readEntries(t), &sourceCache{map[string]*parsedSourceFile{}, map[string]string{}}
-	seen := map[reflect.Type]bool{}
+	seen, enumerations := map[reflect.Type]bool{}, enumerationCache{}
 	var walk func(typ reflect.Type, path []int)
 	walk = func(typ reflect.Type, path []int) {
-		for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice {
+		for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice || typ.Kind() == reflect.Map {
 			typ = typ.Elem()
 		}
-		if typ.Kind() != reflect.Struct || seen[typ] || !strings.HasPrefix(typ.PkgPath(), "k8s.io/api/") {
+		if seen[typ] || !strings.HasPrefix(typ.PkgPath(), "k8s.io/api/") {
 			return
 		}
 		seen[typ] = true
+		if typ.Kind() != reflect.Struct {
+			for _, err := range checkValues(t, src, all, sectionName(typ), enumerations.constants(t, typ)) {
+				t.Error(err)
+			}
+			return
+		}
 		if typ == reflect.TypeFor[v1.EphemeralContainerCommon]() { // the compiler guarantees that both have the same fields
 			typ = reflect.TypeFor[v1.Container]()
 		}
@@ -239,9 +256,9 @@ func TestFields_AllHaveEntries(t *testing.T) {
 				walk(f.Type, to)
 				continue
 			}
-			w := all[typ.Name()+"."+name]
+			w := all[sectionName(typ)+"."+name]
 			if w == nil {
-				t.Errorf("%s.%s has no entry in fields.txt: implement the field, reject it, or warn the user", typ.Name(), name)
+				t.Errorf("%s.%s has no entry in fields.txt: implement the field, reject it, or warn the user", sectionName(typ), name)
 				continue
 			}
 			if !w.used {
@@ -256,8 +273,14 @@ func TestFields_AllHaveEntries(t *testing.T) {
 		}
 	}
 	walk(reflect.TypeFor[v1.PodSpec](), []int{})
-	walk(reflect.TypeFor[v1.ServiceSpec](), nil)
-	walk(reflect.TypeFor[v1.PersistentVolumeSpec](), nil)
+	for _, typ := range otherKinds {
+		walk(typ, nil)
+	}
+	for _, prefix := range untypedEnumerations {
+		for _, err := range checkValues(t, src, all, prefix, untypedConstants(t, prefix)) {
+			t.Error(err)
+		}
+	}
 
 	for _, key := range upstreamAnnotationKeys(t) {
 		w := all["annotations."+key]
@@ -332,6 +355,9 @@ func TestEntryCheck_RejectsFalseEntries(t *testing.T) {
 		{"HostNetwork", "told", "", "is not told"},
 		{"HostUsers", "says", `nodeagent/unmet/unmet.go "does not support user namespaces"`, ""},
 		{"HostUsers", "says", `nodeagent/unmet/unmet.go "is done"`, "does not say"},
+		{"SchedulingGroup", "gated", "GenericWorkload", ""},
+		{"SchedulingGroup", "gated", "StatefulSetRecreateStrategy", "is not refused"},
+		{"SchedulingGroup", "gated", "KubeletInUserNamespace", "is on by default"},
 		{"HostUsers", "none", "later", "say why"},
 		{"HostUsers", "ignored", "nobody asked for it so far", "is not one of"},
 	} {
