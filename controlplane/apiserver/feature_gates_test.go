@@ -31,13 +31,9 @@ func TestFeatureGates_AllHaveVerdicts(t *testing.T) {
 func TestFeatureGates_MissingDefaultsAreKnown(t *testing.T) {
 	want := []string{
 		"ComponentFlagz",
-		"CustomCPUCFSQuotaPeriod",
 		"ExtendWebSocketsToKubelet",
-		"ImageMaximumGCAge",
-		"KubeletCrashLoopBackOffMax",
 		"KubeletInUserNamespace",
 		"KubeletTracing",
-		"NodeLogQuery",
 		"NominatedNodeNameForExpectation",
 		"PodsAPI",
 		"UnknownVersionInteroperabilityProxy",
