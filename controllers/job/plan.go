@@ -194,6 +194,8 @@ func (s state) count(p *plan, outcome *batchv1.JobCondition) tally {
 			t.leavingIndexes[i] = true
 		}
 		switch {
+		case stopped(pod, outcome) && !slices.Contains(st.UncountedTerminatedPods.Succeeded, pod.UID) && !t.completed.has(i):
+			failures = append(failures, pod)
 		case pod.Status.Phase == corev1.PodSucceeded && s.tracked(pod):
 			switch {
 			case slices.Contains(st.UncountedTerminatedPods.Failed, pod.UID):
@@ -209,7 +211,7 @@ func (s state) count(p *plan, outcome *batchv1.JobCondition) tally {
 			default:
 				p.strip = append(p.strip, pod)
 			}
-		case failed(s.job, pod), outcome != nil && pod.DeletionTimestamp != nil:
+		case failed(s.job, pod):
 			failures = append(failures, pod)
 		case s.tracked(pod):
 			t.tracked++

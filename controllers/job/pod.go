@@ -55,6 +55,11 @@ func failed(job *batchv1.Job, pod *corev1.Pod) bool {
 	return !onlyReplaceFailed(job) || pod.Spec.NodeName == "" || job.DeletionTimestamp != nil
 }
 
+// stopped reports whether a pod has been deleted at the end of its Job. It is no success even if it then exits with 0.
+func stopped(pod *corev1.Pod, outcome *batchv1.JobCondition) bool {
+	return outcome != nil && pod.DeletionTimestamp != nil
+}
+
 func terminating(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp != nil && !podstate.Terminal(pod)
 }
