@@ -236,7 +236,7 @@ func (c *controller) verify(ctx context.Context, s state, stripped *strippedPods
 		}
 	}
 	for _, pod := range s.pods {
-		if !s.tracked(pod) || known[pod.UID] || pod.Status.Phase != corev1.PodSucceeded && !failed(s.job, pod) {
+		if !s.tracked(pod) || known[pod.UID] || !countable(s.job, pod) {
 			continue
 		}
 		fresh, err := c.client.CoreV1().Pods(pod.Namespace).Get(ctx, pod.Name, metav1.GetOptions{})

@@ -159,6 +159,19 @@ func TestCountedOnceOverALeaderChange(t *testing.T) {
 	}
 }
 
+func TestStoppedPod_CountedOnceOverALeaderChange(t *testing.T) {
+	job := newJob(replaceFailed, counted(0, 1), condition(batchv1.JobFailureTarget))
+	c := runtimetest.New(t, job, parsePods(t, "a:going,free")[0])
+	ctl := &controller{client: c.Clientset, stripped: newStrippedPods(), clock: c.Clock, started: c.Clock.Now()}
+	s := state{job: job, pods: parsePods(t, "a:going"), stripped: ctl.stripped.has, now: c.Clock.Now()}
+	if err := ctl.verify(t.Context(), s, ctl.stripped); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := show(s.decide()), "0/1 FailureTarget(Why)"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 // interrupted is a clock that lets something happen whenever it is read.
 type interrupted struct {
 	clock.Clock

@@ -194,6 +194,10 @@ func (s state) count(p *plan, outcome *batchv1.JobCondition) tally {
 			t.leavingIndexes[i] = true
 		}
 		switch {
+		case !countable(s.job, pod):
+			if s.tracked(pod) {
+				t.tracked++
+			}
 		case stopped(pod, outcome) && !slices.Contains(st.UncountedTerminatedPods.Succeeded, pod.UID) && !t.completed.has(i):
 			failures = append(failures, pod)
 		case pod.Status.Phase == corev1.PodSucceeded && s.tracked(pod):
@@ -211,10 +215,8 @@ func (s state) count(p *plan, outcome *batchv1.JobCondition) tally {
 			default:
 				p.strip = append(p.strip, pod)
 			}
-		case failed(s.job, pod):
+		case failed(s.job, pod), stopped(pod, outcome):
 			failures = append(failures, pod)
-		case s.tracked(pod):
-			t.tracked++
 		}
 	}
 	t.completed = t.completed.with(completed...)

@@ -309,6 +309,7 @@ func TestDecide(t *testing.T) {
 		{"succeeding: a stopped pod completes no index", options(size(2, 2), byIndex, condition(batchv1.JobSuccessCriteriaMet)), "a:#0,going,succeeded", "!a 0/0 SuccessCriteriaMet(Why)"},
 		{"failing: an earlier success is deleted", options(size(2, 2), uncountedPods("a", ""), condition(batchv1.JobFailureTarget)), "a:going,succeeded", "!a 0/0 s:a FailureTarget(Why)"},
 		{"failing: the pod of a completed index is deleted", options(size(2, 2), byIndex, completed("0"), condition(batchv1.JobFailureTarget)), "a:#0,going,succeeded", "!a 1/0 done=0 FailureTarget(Why)"},
+		{"failing: a duplicate of a completed index is stopped", options(size(2, 2), byIndex, replaceFailed, completed("0"), condition(batchv1.JobFailureTarget)), "a:#0,going", "!a 1/0 f:a done=0 FailureTarget(Why)"},
 		{"queue: a terminating pod delays only Complete", options(queue(2), counted(1, 1)), "a:going,free", "1/1 SuccessCriteriaMet(CompletionsReached)"},
 		{"queue: suspended after a success", options(queue(2), counted(1, 0), suspend), "a", "~a 1/0"},
 		{"restarts of a terminating pod", options(onFailure, limit(3)), "a:restarts=2,going,free b:restarts=1", "-b 0/0 FailureTarget(BackoffLimitExceeded)"},

@@ -60,6 +60,11 @@ func stopped(pod *corev1.Pod, outcome *batchv1.JobCondition) bool {
 	return outcome != nil && pod.DeletionTimestamp != nil
 }
 
+// countable reports whether the pod's result is known, so that the Job counts it or releases it.
+func countable(job *batchv1.Job, pod *corev1.Pod) bool {
+	return pod.Status.Phase == corev1.PodSucceeded || failed(job, pod) || stopped(pod, interim(&job.Status))
+}
+
 func terminating(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp != nil && !podstate.Terminal(pod)
 }
