@@ -500,3 +500,28 @@ func TestFinishTime_OfADeletedPodIsWhenItBecameUnready(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestFinishTime_NeedsAllContainersAndSidecars(t *testing.T) {
+	ended := func(ago time.Duration) corev1.ContainerStatus {
+		return corev1.ContainerStatus{State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{FinishedAt: metav1.NewTime(now.Add(-ago))}}}
+	}
+	const deleted = time.Hour // as in parsePods
+	var running corev1.ContainerStatus
+	for name, c := range map[string]struct {
+		sidecar, first, second corev1.ContainerStatus
+		want                   time.Duration
+	}{
+		"only the init container has ended": {sidecar: running, first: running, second: running, want: deleted},
+		"a container still runs":            {sidecar: ended(time.Second), first: ended(2 * time.Hour), second: running, want: deleted},
+		"the sidecar still runs":            {sidecar: running, first: ended(time.Minute), second: ended(time.Minute), want: deleted},
+		"the sidecar ended last":            {sidecar: ended(time.Second), first: ended(time.Minute), second: ended(time.Minute), want: time.Second},
+	} {
+		pod := parsePods(t, "a:going")[0]
+		pod.Spec.InitContainers = []corev1.Container{{}, {RestartPolicy: new(corev1.ContainerRestartPolicyAlways)}}
+		pod.Status.InitContainerStatuses = []corev1.ContainerStatus{ended(5 * time.Hour), c.sidecar}
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{c.first, c.second}
+		if got := now.Sub(finishTime(pod)); got != c.want {
+			t.Errorf("%s: got an end %s ago, want %s", name, got, c.want)
+		}
+	}
+}

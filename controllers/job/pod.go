@@ -71,12 +71,7 @@ func terminating(pod *corev1.Pod) bool {
 
 // finishTime is when a pod ended, as well as it can be told.
 func finishTime(pod *corev1.Pod) time.Time {
-	var t time.Time
-	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-		if c.State.Terminated != nil && c.State.Terminated.FinishedAt.After(t) {
-			t = c.State.Terminated.FinishedAt.Time
-		}
-	}
+	t := containersEnd(pod)
 	if !t.IsZero() {
 		return t
 	}
@@ -91,6 +86,27 @@ func finishTime(pod *corev1.Pod) time.Time {
 		return t
 	}
 	return pod.CreationTimestamp.Time
+}
+
+// containersEnd returns when the last container or sidecar ended, or the zero time if one has not. Ordinary init
+// containers are left out, because they end long before their pod.
+func containersEnd(pod *corev1.Pod) time.Time {
+	statuses := slices.Clip(pod.Status.ContainerStatuses)
+	for i, c := range pod.Spec.InitContainers {
+		if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways && i < len(pod.Status.InitContainerStatuses) {
+			statuses = append(statuses, pod.Status.InitContainerStatuses[i])
+		}
+	}
+	var last time.Time
+	for _, c := range statuses {
+		if c.State.Terminated == nil || c.State.Terminated.FinishedAt.Unix() <= 0 {
+			return time.Time{}
+		}
+		if c.State.Terminated.FinishedAt.After(last) {
+			last = c.State.Terminated.FinishedAt.Time
+		}
+	}
+	return last
 }
 
 // failureCount is how often a pod's index failed before it, by its annotation;
