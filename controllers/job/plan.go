@@ -443,7 +443,7 @@ func (s state) useful(t tally, p *plan) []*corev1.Pod {
 	if !indexed(s.job) {
 		return active
 	}
-	slices.SortStableFunc(active, func(a, b *corev1.Pod) int { return -cmp.Compare(worth(a), worth(b)) })
+	slices.SortStableFunc(active, func(a, b *corev1.Pod) int { return byWorkDone(b, a) })
 	seen := map[int]bool{}
 	return slices.DeleteFunc(active, func(pod *corev1.Pod) bool {
 		i := indexOf(pod)

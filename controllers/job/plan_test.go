@@ -525,3 +525,14 @@ func TestFinishTime_NeedsAllContainersAndSidecars(t *testing.T) {
 		}
 	}
 }
+
+func TestDuplicateIndex_KeepsThePodThatRanLongest(t *testing.T) {
+	pods := parsePods(t, "a:#0 b:#0 c:#0")
+	for i, ago := range []time.Duration{time.Minute, 2 * time.Hour, time.Hour} {
+		pods[i].Status.Conditions[0].LastTransitionTime = metav1.NewTime(now.Add(-ago))
+	}
+	s := state{job: newJob(size(1, 1), byIndex), pods: pods, stripped: newStrippedPods().has, now: now, since: now.Sub}
+	if got, want := show(s.decide()), "~c ~a 0/0"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
