@@ -281,8 +281,8 @@ func (s state) status() (appsv1.StatefulSetStatus, time.Duration) {
 	return out, next
 }
 
-// complete reports whether the set has exactly the wanted pods, all of them updated and available.
+// complete reports whether the set has exactly the wanted pods, all of them updated and ready.
 func (s state) complete(status appsv1.StatefulSetStatus) bool {
 	want := int32(count(s.set))
-	return status.Replicas == want && status.UpdatedReplicas == want && status.AvailableReplicas == want
+	return status.Replicas == want && status.UpdatedReplicas == want && status.ReadyReplicas == want
 }

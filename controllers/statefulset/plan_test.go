@@ -216,6 +216,7 @@ func TestStatus(t *testing.T) {
 		{"midway", "0:old 1:old,unready 2:fresh", appsv1.StatefulSetStatus{Replicas: 3, ReadyReplicas: 2, AvailableReplicas: 1, CurrentReplicas: 2, UpdatedReplicas: 1, CurrentRevision: "old"}, 9 * time.Second},
 		{"terminating", "0:old 1:old,going", appsv1.StatefulSetStatus{Replicas: 2, ReadyReplicas: 2, AvailableReplicas: 2, CurrentReplicas: 1, CurrentRevision: "old"}, 0},
 		{"complete", "0 1 2", appsv1.StatefulSetStatus{Replicas: 3, ReadyReplicas: 3, AvailableReplicas: 3, CurrentReplicas: 3, UpdatedReplicas: 3, CurrentRevision: "new"}, 0},
+		{"complete before minReadySeconds", "0 1 2:fresh", appsv1.StatefulSetStatus{Replicas: 3, ReadyReplicas: 3, AvailableReplicas: 2, CurrentReplicas: 3, UpdatedReplicas: 3, CurrentRevision: "new"}, 9 * time.Second},
 		{"one too many", "0 1 2 3", appsv1.StatefulSetStatus{Replicas: 4, ReadyReplicas: 4, AvailableReplicas: 4, UpdatedReplicas: 4, CurrentRevision: "old"}, 0},
 	} {
 		set := newSet(3)

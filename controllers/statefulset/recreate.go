@@ -68,7 +68,7 @@ func (s state) setRecreateProgress(status *appsv1.StatefulSetStatus, now time.Ti
 	case s.awaitsOldPods():
 		next.Message = "Waiting for the old pods to end"
 	case s.current != s.update, i >= 0 && status.Conditions[i].Status == corev1.ConditionTrue: // The latter is a rollback.
-		next.Message = "Waiting for the new pods to become available"
+		next.Message = "Waiting for the new pods to become ready"
 	default:
 		return
 	}
