@@ -17,7 +17,8 @@
 // crashes, holds up nothing: it is replaced at once, so that a StatefulSet stuck on a
 // broken template goes on when the template is mended. Upstream's controller waits for
 // such a pod until somebody deletes it. One whose containers run is waited for, as
-// upstream, even if it was never ready: it may be at work on its data.
+// upstream, even if it was never ready: it may be at work on its data. With the policy
+// Parallel, both controllers replace every outdated pod that is not ready.
 //
 // Claims are deleted by the garbage collector alone, through owner references
 // that say what persistentVolumeClaimRetentionPolicy asks for. A claim that

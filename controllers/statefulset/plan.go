@@ -229,7 +229,7 @@ func (s state) roll(p *plan) {
 			case ok && budget > 0:
 				budget--
 				p.delete = append(p.delete, n.pod)
-			case !ok && (served || s.hopeless(n.pod)):
+			case !ok && (served || !podstate.Ready(n.pod)): // A pod within minReadySeconds serves, so it waits for its turn.
 				p.delete = append(p.delete, n.pod)
 			}
 			ok = false
