@@ -41,7 +41,7 @@ func (w PodWriter) Create(ctx context.Context, key string, owner apiruntime.Obje
 		case NamespaceEnding(err):
 			w.InFlight.CreationObserved(key)
 			return nil
-		case apierrors.IsAlreadyExists(err) && pod.GenerateName == "":
+		case apierrors.IsAlreadyExists(err) && pod.Name != "":
 			return Silent(err) // the cache will show it
 		default:
 			w.Events.Eventf(owner, corev1.EventTypeWarning, "FailedCreate", "Error creating: %v", err)

@@ -50,7 +50,6 @@ func count(set *appsv1.StatefulSet) int {
 // newPod makes the pod of a number from the template of a revision.
 func newPod(set *appsv1.StatefulSet, t *corev1.PodTemplateSpec, revision string, ordinal int) *corev1.Pod {
 	pod := runtime.PodFrom(t, set, kind)
-	pod.GenerateName = ""
 	pod.Name = podName(set, ordinal)
 	if pod.Labels == nil {
 		pod.Labels = map[string]string{}

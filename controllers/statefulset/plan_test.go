@@ -253,3 +253,10 @@ func TestStatus_OnDeleteUpdateCompletes(t *testing.T) {
 		}
 	}
 }
+
+func TestNewPod_HasGenerateName(t *testing.T) {
+	set := newSet(1)
+	if got := newPod(set, &set.Spec.Template, "new", 0); got.Name != "web-0" || got.GenerateName != "web-" {
+		t.Errorf("got the name %q and generateName %q, want web-0 and web-", got.Name, got.GenerateName)
+	}
+}
