@@ -32,6 +32,7 @@ type state struct {
 // nodeState is a node with the DaemonSet's pods on it.
 type nodeState struct {
 	name      string
+	failed    bool          // not ready or unreachable
 	run, stay bool          // see fitter.fit
 	pods      []*corev1.Pod // running first, then oldest first; ended and terminating ones too
 }
@@ -52,7 +53,7 @@ func observe(ds *appsv1.DaemonSet, nodes []*corev1.Node, pods []*corev1.Pod, upd
 	f := newFitter(ds)
 	for _, n := range nodes {
 		run, stay := f.fit(n)
-		s.nodes = append(s.nodes, nodeState{name: n.Name, run: run, stay: stay})
+		s.nodes = append(s.nodes, nodeState{name: n.Name, failed: slices.ContainsFunc(n.Spec.Taints, marksFailure), run: run, stay: stay})
 	}
 	slices.SortFunc(s.nodes, func(a, b nodeState) int { return cmp.Compare(a.name, b.name) })
 	for _, p := range pods {
@@ -76,6 +77,10 @@ func observe(ds *appsv1.DaemonSet, nodes []*corev1.Node, pods []*corev1.Pod, upd
 		})
 	}
 	return s
+}
+
+func marksFailure(t corev1.Taint) bool {
+	return t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable
 }
 
 // rank puts pods that run first, and those that have ended or are going last.
@@ -208,7 +213,7 @@ func (s state) roll(p *plan) {
 			p.delete = append(p.delete, outdated)
 			fallthrough
 		default:
-			if n.run {
+			if n.run || !n.failed { // The pod of a failed node may never end, and must not stall the rollout.
 				budget--
 			}
 		}

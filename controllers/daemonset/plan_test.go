@@ -58,6 +58,7 @@ func TestDecide(t *testing.T) {
 	onDelete := func(ds *appsv1.DaemonSet) { ds.Spec.UpdateStrategy.Type = appsv1.OnDeleteDaemonSetStrategyType }
 	noSchedule := corev1.Taint{Key: "x", Effect: corev1.TaintEffectNoSchedule}
 	noExecute := corev1.Taint{Key: "x", Effect: corev1.TaintEffectNoExecute}
+	unreachable := corev1.Taint{Key: corev1.TaintNodeUnreachable, Effect: corev1.TaintEffectNoSchedule}
 	three := []*corev1.Node{newNode("n1"), newNode("n2"), newNode("n3")}
 	allOld := []*corev1.Pod{podOn("n1", "a", old), podOn("n2", "b", old), podOn("n3", "c", old)}
 	for name, c := range map[string]struct {
@@ -88,6 +89,8 @@ func TestDecide(t *testing.T) {
 		"rolling waits for one that goes":  {nodes: three, pods: []*corev1.Pod{podOn("n1", "a", going), podOn("n2", "b", old), podOn("n3", "c", old)}},
 		"rolling goes on":                  {nodes: three, pods: []*corev1.Pod{podOn("n1", "a"), podOn("n2", "b", old), podOn("n3", "c", old)}, delete: "b"},
 		"rolling replaces broken ones":     {nodes: three, pods: []*corev1.Pod{podOn("n1", "a", old, notReady), podOn("n2", "b", old, notReady), podOn("n3", "c", old)}, delete: "a b"},
+		"rolling counts a tainted node":    {nodes: []*corev1.Node{newNode("n1", noSchedule), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old, going), podOn("n2", "b", old)}},
+		"rolling passes a failed node":     {nodes: []*corev1.Node{newNode("n1", unreachable), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old, going), podOn("n2", "b", old)}, delete: "b"},
 		"surge creates first":              {change: surging(1), nodes: three, pods: allOld, create: "n1"},
 		"surge waits for the new":          {change: surging(1), nodes: three, pods: append(slices.Clone(allOld), podOn("n1", "a2", notReady, young))},
 		"surge waits for minReady":         {change: surging(1), nodes: three, pods: append(slices.Clone(allOld), podOn("n1", "a2", fresh, young))},
