@@ -308,7 +308,13 @@ func (s state) status() (appsv1.DaemonSetStatus, time.Duration) {
 	out.DesiredNumberScheduled, out.CurrentNumberScheduled, out.NumberMisscheduled = 0, 0, 0
 	out.NumberReady, out.NumberAvailable, out.UpdatedNumberScheduled = 0, 0, 0
 	var next time.Duration
+	minReady := time.Duration(s.ds.Spec.MinReadySeconds) * time.Second
 	for _, n := range s.nodes {
+		for _, pod := range n.pods { // A surge waits for the newer pod.
+			if wait, _ := podstate.AvailableIn(pod, minReady, s.since); wait > 0 && (next == 0 || wait < next) {
+				next = wait
+			}
+		}
 		if !n.run {
 			if len(n.pods) > 0 {
 				out.NumberMisscheduled++
@@ -320,34 +326,32 @@ func (s state) status() (appsv1.DaemonSetStatus, time.Duration) {
 			continue
 		}
 		out.CurrentNumberScheduled++
-		pod := n.pods[0]
+		// The oldest pod stands for its node until it is gone, so a rollout is not reported as done while old pods run.
+		pod := slices.MinFunc(n.pods, boundThenOldest)
 		if s.updated(pod) {
 			out.UpdatedNumberScheduled++
 		}
-		if !podstate.Active(pod) {
+		wait, ready := podstate.AvailableIn(pod, minReady, s.since)
+		if !ready {
 			continue
 		}
-		// Either of two pods serves the node during a surge.
-		ready, available := false, false
-		for _, pod := range n.pods {
-			wait, isReady := podstate.AvailableIn(pod, time.Duration(s.ds.Spec.MinReadySeconds)*time.Second, s.since)
-			if !isReady || !podstate.Active(pod) {
-				continue
-			}
-			ready, available = true, available || wait == 0
-			if wait > 0 && (next == 0 || wait < next) {
-				next = wait
-			}
-		}
-		if ready {
-			out.NumberReady++
-		}
-		if available {
+		out.NumberReady++
+		if wait == 0 {
 			out.NumberAvailable++
 		}
 	}
 	out.NumberUnavailable = out.DesiredNumberScheduled - out.NumberAvailable
 	return out, next
+}
+
+func boundThenOldest(a, b *corev1.Pod) int {
+	if aBound, bBound := a.Spec.NodeName != "", b.Spec.NodeName != ""; aBound != bBound {
+		if aBound {
+			return -1
+		}
+		return 1
+	}
+	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 }
 
 func backoffKey(ds *appsv1.DaemonSet, node string) string {

@@ -174,3 +174,24 @@ func TestSurplus_RevisionsInUseCountForTheLimit(t *testing.T) {
 		t.Errorf("got %v, want only web-v2", got)
 	}
 }
+
+func TestStatus_OldestPodStandsForItsNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		pods               []*corev1.Pod
+		updated, available int32
+		next               time.Duration
+	}{
+		"terminating and still ready":  {pods: []*corev1.Pod{podOn("n1", "a", going)}, updated: 1, available: 1},
+		"the old pod is terminating":   {pods: []*corev1.Pod{podOn("n1", "a", old, going), podOn("n1", "b", young)}, available: 1},
+		"the old pod is not ready":     {pods: []*corev1.Pod{podOn("n1", "a", old, going, notReady), podOn("n1", "b", young)}},
+		"the new pod has become ready": {pods: []*corev1.Pod{podOn("n1", "a", old), podOn("n1", "b", young, fresh)}, available: 1, next: 9 * time.Second},
+	} {
+		ds := newSet()
+		ds.Spec.MinReadySeconds = 10
+		got, next := observe(ds, []*corev1.Node{newNode("n1")}, c.pods, updated, now.Sub).status()
+		if got.UpdatedNumberScheduled != c.updated || got.NumberAvailable != c.available || next != c.next {
+			t.Errorf("%s: got %d updated and %d available, again in %s; want %d, %d and %s",
+				name, got.UpdatedNumberScheduled, got.NumberAvailable, next, c.updated, c.available, c.next)
+		}
+	}
+}
