@@ -20,6 +20,8 @@ type program struct {
 	name, pkg, file string
 	// download is a shell script that installs the program as $0, instead of a build. $1 is a temporary directory.
 	download string
+	// overlay is a file for the flag -overlay of go build, or empty.
+	overlay string
 }
 
 var (
@@ -87,7 +89,7 @@ func (p program) build() error {
 	if p.download != "" {
 		return p.downloadIfMissing()
 	}
-	c := exec.Command("go", "build", "-ldflags", "-s -w", "-o", p.path(), p.pkg)
+	c := exec.Command("go", "build", "-ldflags", "-s -w", "-overlay="+p.overlay, "-o", p.path(), p.pkg)
 	c.Env = slices.Concat(os.Environ(), goenv.Variables(), []string{"GOGC=400", "GOMEMLIMIT=2GiB"})
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("build %s: %w\n%s", p.name, err, out)

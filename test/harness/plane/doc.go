@@ -5,7 +5,8 @@
 // policy. Clients' rates are limited on neither side, where upstream's controllers would make 20 requests a second each.
 // Tripod has the standard security profile, as a new cluster does. The administrator is in system:masters on both sides.
 // Each side signs tokens with its default type of key: ECDSA P-256 in Tripod, and kubeadm's RSA 2048 in upstream.
-// MatchedPeer starts an upstream that has Tripod's settings instead, and can run at the same time as Tripod.
+// MatchedPeer starts an upstream that has Tripod's settings instead, and can run at the same time as Tripod. Pair starts
+// both with equal feature gates and scheduler extenders, for a comparison of their behavior.
 //
 // Nodes are hollow: objects in the API, for which goroutines report what kubelets would.
 //

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
+	schedulerv1 "k8s.io/kube-scheduler/config/v1"
 
 	"github.com/tripod-cluster/tripod/api/peer"
 	"github.com/tripod-cluster/tripod/internal/pki"
@@ -30,6 +31,7 @@ type host struct {
 	pki              pki.Dir
 	kubeconfig       string   // an administrator's, for this host's API
 	apiServerProcess *Process // what serves the API
+	extenders        []schedulerv1.Extender
 }
 
 func (h *host) url() string { return "https://" + net.JoinHostPort(h.addr, apiPort) }

@@ -61,5 +61,6 @@ func (h *host) schedulerConfig(t testing.TB, name string, elected bool) string {
 		"clientConnection": map[string]any{"kubeconfig": h.kubeconfig, "qps": rate, "burst": rate, "contentType": "application/vnd.kubernetes.protobuf"},
 		"leaderElection":   map[string]any{"leaderElect": elected},
 		"profiles":         []any{map[string]any{"schedulerName": name}},
+		"extenders":        h.extenders,
 	})
 }
