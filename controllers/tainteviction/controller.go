@@ -156,7 +156,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 		return 0, err
 	}
 	row, err := c.pods.Pods(namespace).Get(name)
-	if apierrors.IsNotFound(err) || (err == nil && (row.NodeName == "" || row.DeletionTimestamp != nil)) {
+	if apierrors.IsNotFound(err) || (err == nil && (row.NodeName == "" || needsNothing(row))) {
 		c.meet(key, nil, nil)
 		return 0, nil
 	}
@@ -184,6 +184,16 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	return 0, nil
 }
 
+// needsNothing reports whether the pod is being deleted, and has ended or is known to be disrupted. Another terminating
+// pod still gets the condition, because a Job's failure policy tells a lost node from a failed container by it.
+func needsNothing(pod *podtable.Row) bool {
+	if pod.DeletionTimestamp == nil {
+		return false
+	}
+	disrupted := podstate.Condition(pod.Template, corev1.DisruptionTarget)
+	return pod.Terminal() || disrupted != nil && disrupted.Status == corev1.ConditionTrue
+}
+
 func (c *controller) evict(ctx context.Context, pod *corev1.Pod) error {
 	if !podstate.Terminal(pod) {
 		there, err := runtime.SetPodCondition(ctx, c.client, pod, corev1.PodCondition{
@@ -193,6 +203,9 @@ func (c *controller) evict(ctx context.Context, pod *corev1.Pod) error {
 		if err != nil || !there {
 			return err // another pod of the name has a key of its own
 		}
+	}
+	if pod.DeletionTimestamp != nil {
+		return nil
 	}
 	c.events.Eventf(pod, corev1.EventTypeNormal, "TaintManagerEviction", "Marking for deletion Pod %s/%s", pod.Namespace, pod.Name)
 	err := c.client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))})

@@ -137,3 +137,22 @@ func TestEviction_FollowsAShortenedToleration(t *testing.T) {
 		return ""
 	})
 }
+
+func TestEviction_MarksATerminatingPodOnce(t *testing.T) {
+	node := &corev1.Node{Name: "n", Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: "broken", Effect: corev1.TaintEffectNoExecute}}}}
+	deleted, evicted := pod("deleted", "n"), pod("evicted", "n")
+	deleted.DeletionTimestamp, evicted.DeletionTimestamp = new(metav1.Now()), new(metav1.Now())
+	evicted.Status.Conditions = []corev1.PodCondition{{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "EvictionByEvictionAPI"}}
+	c := runtimetest.New(t, node, deleted, evicted)
+	c.Run(t, map[string]runtime.Builder{"tainteviction": func(q runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, time.Minute) }})
+	c.Settle(t)
+	for name, want := range map[string]string{"deleted": "DeletionByTaintManager", "evicted": "EvictionByEvictionAPI"} {
+		got, err := c.CoreV1().Pods("default").Get(t.Context(), name, metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if conditions := got.Status.Conditions; len(conditions) != 1 || conditions[0].Reason != want {
+			t.Errorf("pod %s: got the conditions %v, want one with the reason %s", name, conditions, want)
+		}
+	}
+}
