@@ -140,17 +140,15 @@ func (c *controller) goneNodes(ctx context.Context, pods []*corev1.Pod, nodes ma
 
 func (c *controller) delete(ctx context.Context, v victim) error {
 	p := v.pod
-	if v.why != "" && !podstate.Terminal(p) {
-		patch, err := json.Marshal(map[string]any{
-			"metadata": map[string]any{"uid": p.UID},
-			"status": map[string]any{
-				"phase": corev1.PodFailed,
-				"conditions": []corev1.PodCondition{{
-					Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByPodGC", Message: v.why,
-					LastTransitionTime: metav1.NewTime(c.clock.Now()), ObservedGeneration: p.Generation,
-				}},
-			},
-		})
+	if !podstate.Terminal(p) {
+		status := corev1.PodStatus{Phase: corev1.PodFailed}
+		if v.why != "" {
+			status.Conditions = []corev1.PodCondition{{
+				Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByPodGC", Message: v.why,
+				LastTransitionTime: metav1.NewTime(c.clock.Now()), ObservedGeneration: p.Generation,
+			}}
+		}
+		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": p.UID}, "status": status})
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 // victim is a pod to delete.
 type victim struct {
 	pod *corev1.Pod
-	why string // message of its condition; empty for a pod that had ended
+	why string // message of its condition DisruptionTarget; empty for none
 }
 
 // plan picks the pods to delete. nodes are the nodes there are, by name; gone
@@ -26,7 +26,7 @@ func plan(pods []*corev1.Pod, nodes map[string]*corev1.Node, gone func(node stri
 		node := nodes[p.Spec.NodeName]
 		switch {
 		case p.Spec.NodeName == "" && p.DeletionTimestamp != nil:
-			out = append(out, victim{p, "PodGC: deleting a terminating pod that was not scheduled"})
+			out = append(out, victim{p, ""}) // Whoever deleted it has said whether that is a disruption.
 		case p.Spec.NodeName != "" && node == nil:
 			if gone(p.Spec.NodeName) {
 				out = append(out, victim{p, "PodGC: node no longer exists"})
