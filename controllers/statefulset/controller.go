@@ -186,6 +186,11 @@ func (c *controller) claim(ctx context.Context, set *appsv1.StatefulSet, selecto
 
 // revisions returns the revision of the current template, and all of them.
 func (c *controller) revisions(ctx context.Context, set *appsv1.StatefulSet, selector labels.Selector) (*appsv1.ControllerRevision, []*appsv1.ControllerRevision, error) {
+	if set.DeletionTimestamp != nil {
+		// The garbage collector deletes the revisions, and would delete a new one at once. Only the status needs their names.
+		update := &appsv1.ControllerRevision{Name: set.Status.UpdateRevision}
+		return update, []*appsv1.ControllerRevision{{Name: set.Status.CurrentRevision}, update}, nil
+	}
 	all, err := c.history.List(ctx, set, selector, c.fresh(set))
 	if err != nil {
 		return nil, nil, err
