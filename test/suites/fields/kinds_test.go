@@ -30,7 +30,7 @@ var otherKinds = []reflect.Type{
 	reflect.TypeFor[corev1.NodeSpec](),
 	reflect.TypeFor[corev1.NamespaceSpec](),
 	reflect.TypeFor[corev1.ResourceQuotaSpec](),
-	reflect.TypeFor[corev1.Endpoints](),
+	reflect.TypeFor[corev1.Endpoints](), //nolint:staticcheck // A controller maintains the deprecated Endpoints.
 	reflect.TypeFor[appsv1.DeploymentSpec](),
 	reflect.TypeFor[appsv1.ReplicaSetSpec](),
 	reflect.TypeFor[appsv1.StatefulSetSpec](),
