@@ -5,6 +5,8 @@ package differential
 import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
@@ -55,4 +57,18 @@ func (g *generator) editDaemonSet() {
 			addCreate(g, g.daemonSet())
 		}},
 	)
+}
+
+// wakeUpstreamDaemonSet makes upstream reconcile the DaemonSet, which it omits when a node with a pod gets a NoSchedule
+// taint. Tripod gets no such help.
+func (r *run) wakeUpstreamDaemonSet(v view) {
+	for _, set := range objectsOf[*appsv1.DaemonSet](v) {
+		r.both(func(i int, s *side) error {
+			if i == ours || set.DeletionTimestamp != nil {
+				return nil
+			}
+			_, err := s.client.AppsV1().DaemonSets(r.namespace).Patch(r.ctx, set.Name, types.MergePatchType, []byte(r.pokePatch()), metav1.PatchOptions{})
+			return err
+		})
+	}
 }

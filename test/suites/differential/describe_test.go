@@ -127,7 +127,7 @@ func describeEndpoints(e *corev1.Endpoints) []item { //nolint:staticcheck // Its
 // describeSlice returns an item for each endpoint, because their distribution over slices is arbitrary.
 func describeSlice(slice *discoveryv1.EndpointSlice) []item {
 	title, endpoints := "EndpointSlice "+slice.Labels[discoveryv1.LabelServiceName], slice.Endpoints
-	slice.Name, slice.Endpoints = "", nil
+	slice.Name, slice.GenerateName, slice.Endpoints = "", "", nil
 	if len(endpoints) == 0 {
 		slice.Ports = nil
 		return []item{newItem(title, slice, flatten(slice))}

@@ -23,6 +23,7 @@ var explanations = []struct {
 	{"a DaemonSet updates nodes in another order", choseOtherNodes},
 	{"a StatefulSet replaces an outdated pod that cannot start", replacedStuckPod},
 	{"a DaemonSet's rollout passes a failed node", passedFailedNode},
+	{"a DaemonSet replaces adopted pods of another template", replacedAdoptedPod},
 	{"a StatefulSet keeps ready pods within minReadySeconds", keptReadyPods},
 	{"a StatefulSet changes the owners of its PVCs earlier", changedClaimOwnersEarlier},
 	{"a disruption budget counts pods without a controller", countedBarePods},
@@ -59,15 +60,15 @@ func (v view) awaitingUpdate() int {
 
 var nodeAlias = regexp.MustCompile(`node-[a-z]\b`)
 
-// choseOtherNodes matches if both sides have left equally many pods for later, and their new pods differ only in their
-// nodes. The views already hide a choice between equal nodes.
+// choseOtherNodes matches if both sides have left equally many pods for later, and differ only in which node has which
+// pod. The views already hide a choice between equal nodes.
 func choseOtherNodes(d *difference) bool {
 	var pods twin[[]string]
 	for i, v := range d.views {
 		for _, it := range v.items {
 			if pod, ok := it.object.(*corev1.Pod); ok && v.isOutdated(pod) {
 				pods[i] = append(pods[i], "outdated")
-			} else if ok {
+			} else if ok || strings.HasPrefix(it.title, "Node ") {
 				pods[i] = append(pods[i], nodeAlias.ReplaceAllString(it.body, ""))
 			}
 		}
@@ -75,7 +76,7 @@ func choseOtherNodes(d *difference) bool {
 	}
 	left := d.views[ours].awaitingUpdate()
 	return d.rollingDaemonSet() != nil && left > 0 && left == d.views[upstream].awaitingUpdate() && slices.Equal(pods[ours], pods[upstream]) &&
-		slices.ContainsFunc(d.lines[ours], func(line string) bool { return strings.HasPrefix(line, "Pod ") })
+		slices.ContainsFunc(d.lines[ours], func(line string) bool { return strings.HasPrefix(line, "Pod ") || strings.HasPrefix(line, "Node ") })
 }
 
 // passedFailedNode matches if Tripod is ahead in a rollout without surge, by at most the number of failed nodes with pods.
@@ -88,6 +89,18 @@ func passedFailedNode(d *difference) bool {
 	}
 	strategy, ahead := d.rollingDaemonSet(), d.views[upstream].awaitingUpdate()-v.awaitingUpdate()
 	return strategy != nil && strategy.MaxSurge.String() == "0" && ahead > 0 && ahead <= failed.Len()
+}
+
+// replacedAdoptedPod matches if upstream takes an outdated pod for current, because the number of its template's generation
+// is that of the new DaemonSet that has adopted it.
+func replacedAdoptedPod(d *difference) bool {
+	v := d.views[upstream]
+	for _, set := range objectsOf[*appsv1.DaemonSet](v) {
+		return slices.ContainsFunc(objectsOf[*corev1.Pod](v), func(pod *corev1.Pod) bool {
+			return v.isOutdated(pod) && pod.Labels["pod-template-generation"] == set.Annotations[appsv1.DeprecatedTemplateGeneration]
+		})
+	}
+	return false
 }
 
 // keptOnlyBy returns the pods that one side has kept and the other has deleted. It returns none unless all of them are

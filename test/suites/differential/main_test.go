@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	historyCount = flag.Int("histories", 40, "the number of histories, whose seeds count up from TRIPOD_TEST_SEED")
+	historyCount = flag.Int("histories", 54, "the number of histories, whose seeds count up from TRIPOD_TEST_SEED")
 	onlySeeds    = flag.String("seeds", "", "a comma-separated list of the seeds to run instead")
 	onlySteps    = flag.String("steps", "", "a comma-separated list of the steps to keep in each history")
 	shrinkLimit  = flag.Int("shrink", 1, "the number of failing histories to shrink")

@@ -95,8 +95,12 @@ func cpu(amount string) corev1.ResourceList {
 
 // poke makes the controllers reconcile an object, by a change that is not compared.
 func poke[T object](r *run, o twin[T]) {
+	patch(r, o, types.MergePatchType, r.pokePatch())
+}
+
+func (r *run) pokePatch() string {
 	r.pokes++
-	patch(r, o, types.MergePatchType, fmt.Sprintf(`{"metadata":{"annotations":{%q:"%d"}}}`, pokeAnnotation, r.pokes))
+	return fmt.Sprintf(`{"metadata":{"annotations":{%q:"%d"}}}`, pokeAnnotation, r.pokes)
 }
 
 // pokeStarvedReplicaSets ends the backoff of a ReplicaSet whose pods a quota has refused, which grows to minutes on both

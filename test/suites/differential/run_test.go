@@ -130,7 +130,7 @@ func (r *run) settle(details ...string) {
 	}
 	r.actions = append(r.actions, strings.Join(append([]string{r.stepText}, details...), " - "))
 	r.stepText = " "
-	began := time.Now()
+	began, woken := time.Now(), false
 	for r.ctx.Err() == nil {
 		r.rounds.wait(r.ctx)
 		views, lastWrite := r.observe()
@@ -142,6 +142,10 @@ func (r *run) settle(details ...string) {
 		if d == nil && time.Since(lastWrite) >= quietTicks*tick {
 			r.agree(views)
 			return
+		}
+		if d != nil && !woken && views[ours].pending == "" && views[upstream].pending == "" {
+			r.wakeUpstreamDaemonSet(views[upstream])
+			woken = true
 		}
 		limit := patience
 		if views[ours].pending != "" || views[upstream].pending != "" {

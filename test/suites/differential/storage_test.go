@@ -35,7 +35,12 @@ func storageHistory(g *generator) {
 		choice{1, func() {
 			addSet(g, g.claimName(), "resources/requests/storage", "5Gi", func(_ *run, c *corev1.PersistentVolumeClaim) bool { return c.Status.Phase == corev1.ClaimBound })
 		}},
-		choice{2, g.addPodDeletion}, choice{3, g.addProgress},
+		choice{2, func() {
+			// Upstream counts a PVC as unused as soon as a pod that has not started is deleted, and Tripod when it is gone.
+			g.addPodAction("delete a pod", func(pod *corev1.Pod) bool { return isRunning(pod) || pod.Spec.NodeName == "" },
+				func(r *run, pod twin[*corev1.Pod]) { remove(r, pod, metav1.DeleteOptions{}) })
+		}},
+		choice{3, g.addProgress},
 		choice{1, func() {
 			g.addVolumeAction("delete a volume", corev1.VolumeBound, func(r *run, volume twin[*corev1.PersistentVolume]) { remove(r, volume, metav1.DeleteOptions{}) })
 		}},

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -31,6 +32,10 @@ func (r *record) view(namespace string, anonymousNodes bool) view {
 	v := view{bounds: maps.Clone(r.bounds)}
 	for _, e := range r.entries {
 		v.items = append(v.items, e.items...)
+	}
+	if slices.ContainsFunc(objectsOf[*appsv1.StatefulSet](v), func(set *appsv1.StatefulSet) bool { return set.DeletionTimestamp != nil }) {
+		// Upstream's controller recreates the revision that the garbage collector has deleted.
+		v.items = slices.DeleteFunc(v.items, func(it item) bool { return strings.HasPrefix(it.title, "ControllerRevision ") })
 	}
 	for pod, nodes := range r.feasible {
 		v.items = append(v.items, item{title: "Feasible nodes of " + pod, body: nodes})
