@@ -157,7 +157,7 @@ var Verdicts = map[string]Verdict{
 	"MatchLabelKeysInPodAffinity":                          APIServerOnly,
 	"MatchLabelKeysInPodTopologySpread":                    Implemented,
 	"MatchLabelKeysInPodTopologySpreadSelectorMerge":       APIServerOnly,
-	"MaxUnavailableStatefulSet":                            Implemented,
+	"MaxUnavailableStatefulSet":                            AlwaysOn,
 	"MemoryQoS":                                            AlwaysOn,
 	"MultiCIDRServiceAllocator":                            Implemented,
 	"MutableCSINodeAllocatableCount":                       Implemented,
