@@ -148,7 +148,7 @@ func (s *Server) routes() {
 	m.HandleFunc("GET /configz", s.configz)
 	m.HandleFunc("GET /statusz", s.statusz)
 	if !s.cfg.DisableSystemLogs {
-		m.HandleFunc("GET /logs/", s.systemLogs)
+		m.Handle("GET /logs/", http.StripPrefix("/logs/", http.HandlerFunc(s.systemLogs)))
 	}
 	for path, h := range s.cfg.Handlers {
 		m.Handle(path, h)

@@ -22,7 +22,7 @@ const (
 // systemLogs serves the files of the log directory, and log queries. Both need the permission nodes/log.
 func (s *Server) systemLogs(w http.ResponseWriter, r *http.Request) {
 	if !isLogQuery(r.URL.Query()) {
-		http.StripPrefix("/logs/", http.FileServer(http.Dir(s.cfg.LogDir))).ServeHTTP(w, r)
+		http.FileServer(http.Dir(s.cfg.LogDir)).ServeHTTP(w, r)
 		return
 	}
 	out := &countingWriter{writer: w}
@@ -41,7 +41,7 @@ func (s *Server) answerLogQuery(w http.ResponseWriter, r *http.Request, out io.W
 	if !s.cfg.SystemLogQuery {
 		return fail(http.StatusBadRequest, "log queries are disabled on this node: set enableSystemLogQuery in noded.yaml or the site file, or run journalctl on the node")
 	}
-	if r.URL.Path != "/logs/" {
+	if r.URL.Path != "" {
 		return fail(http.StatusBadRequest, "a log query has no path: use /logs/?query=NAME")
 	}
 	query, err := parseLogQuery(r.URL.Query())

@@ -113,7 +113,7 @@ var etcdRoutes = map[string][]Route{"etcdapi": rows(all(Refused),
 
 var nodeRoutes = map[string][]Route{
 	"nodeagent": slices.Concat(
-		rows(admin(200), "GET /configz", "GET /healthz", "GET /healthz/", "GET /logs/", "GET /pods", "GET /pods/", "GET /runningpods/",
+		rows(admin(200), "GET /configz", "GET /healthz", "GET /healthz/", "GET /logs/", "GET /pods", "GET /pods/", "GET /runningpods/", "GET /statusz",
 			"GET /metrics", "GET /metrics/cadvisor", "GET /metrics/probes", "GET /metrics/resource", "GET /metrics/slis", "GET /stats/summary"),
 		rows(admin(404), "GET /containerLogs/{namespace}/{pod}/{container}", "POST /checkpoint/{namespace}/{pod}/{container}",
 			"POST /run/{namespace}/{pod}/{container}", "POST /run/{namespace}/{pod}/{uid}/{container}"),
