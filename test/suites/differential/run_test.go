@@ -29,7 +29,7 @@ const (
 	// patience is how long a difference must last without a write. It exceeds the timers that only one side has, of which
 	// the longest is the period of upstream's pod garbage collector, 20 s.
 	patience = 40 * time.Second
-	// pendingPatience is the same for what findPending knows. A Job's backoff takes up to 80 s here.
+	// pendingPatience is the same for what findPending knows. A Job's backoff lasts at most 80 s here.
 	pendingPatience = 3 * time.Minute
 
 	endlessWrites = "its controllers do not stop writing"
