@@ -57,11 +57,12 @@ func (a answer) has(pod *v1.Pod, st v1.PodStatus) bool {
 
 // supersedes reports whether a version of the pod lies between the one that the status was made from and the write.
 func (a answer) supersedes(version string) bool {
-	older := func(x, y string) bool {
-		order, err := resourceversion.CompareResourceVersion(x, y)
-		return err == nil && order < 0
-	}
-	return older(a.from, version) && older(version, a.to)
+	return isOlderVersion(a.from, version) && isOlderVersion(version, a.to)
+}
+
+func isOlderVersion(x, y string) bool {
+	order, err := resourceversion.CompareResourceVersion(x, y)
+	return err == nil && order < 0
 }
 
 // NewManager makes a Manager. sent is called with what the API answered, from
@@ -184,7 +185,10 @@ func (m *Manager) Flush(ctx context.Context, uid types.UID) error {
 		m.have[uid] = got
 	}
 	if m.want[uid] != nil { // else it was forgotten meanwhile
-		m.last[uid] = answer{want.Status, want.ResourceVersion, got.ResourceVersion, !Equal(got.Status, want.Status)}
+		// A patch that was made from a pod without the previous write does not remove what that write added. The API did
+		// not cause such a difference, so the status is sent again from the newer pod.
+		partly := !Equal(got.Status, want.Status) && !isOlderVersion(have.ResourceVersion, last.to)
+		m.last[uid] = answer{want.Status, want.ResourceVersion, got.ResourceVersion, partly}
 	}
 	m.mu.Unlock()
 	if m.sent != nil {
